@@ -1,7 +1,9 @@
 //! The writer that `import` and `restore --path` share, and what `import` adds to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
 use std::io::Write as _;
+use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -441,21 +443,56 @@ fn a_much_used_id_generator_is_copied_and_causes_no_refusal() {
 }
 
 #[test]
+fn steps_of_a_counter_are_announced_and_send_a_recursive_watcher_nothing() {
+    let (server, _session, target) = start("watched");
+    let mut watcher = server.session();
+    watcher.must(&Request::new(code::ADD_WATCH).text("/").int(1));
+    let export = export_of(&[r#""path":"/","data":"""#], r#","counters":{"/":10001}"#);
+    for line in ["import /lock --dry-run --json", "import /lock --json"] {
+        let output = target.pipe(line, &export, 0);
+        assert!(output.err.starts_with("Warning: Sequence counters need 10001 "), "{output:?}");
+        assert!(output.out.contains("need 10001 steps"), "{output:?}");
+    }
+    assert_eq!(watcher.sync().events, 1);
+}
+
+#[test]
+fn an_endless_line_is_refused_in_little_memory() {
+    let (server, _session, target) = start("endless");
+    let path = server.dir.join("export");
+    let header = export_of(&[], "").lines().next().unwrap().to_owned() + "\n";
+    let cases =
+        [("", 1_200, "the header"), (&header, 1_200, "exceeds"), (&header, 600, "truncated")];
+    for (start, megabytes, expected) in cases {
+        fs::write(&path, start).unwrap();
+        File::options().write(true).open(&path).unwrap().set_len(megabytes << 20).unwrap();
+        let output = Command::new("sh")
+            .args(["-c", r#"ulimit -v 500000; exec "$0" import /a --server "$1""#])
+            .args([env!("CARGO_BIN_EXE_ironkeeper"), &target.0])
+            .stdin(File::open(&path).unwrap())
+            .output()
+            .unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(3) && message.contains(expected), "{output:?}");
+    }
+}
+
+#[test]
 fn an_import_does_not_empty_a_root_that_has_nothing_of_the_export() {
     let (server, mut session, target) = start("root");
     create(&mut session, ["/prod", "/prod/shop", "/prod/shop/config", "/prod/kafka"]);
     let export = target.ok("export /prod/shop");
     let all = target.tree("/");
     let import = "import / --overwrite --delete";
-    for options in ["", " --dry-run", &format!(" --server 127.0.0.1:{}/prod", server.port)] {
+    for options in ["", " --dry-run"] {
         let message = target.pipe(&format!("{import}{options}"), &export, 3).err;
         assert!(message.contains("empty variable"), "{message}");
-        assert_eq!(message.contains("remove the chroot"), options.ends_with("/prod"), "{message}");
         assert_eq!(target.tree("/"), all);
     }
     let warning = target.pipe("import / --dry-run", &export, 0).err;
     assert!(warning.contains("empty variable") && !warning.contains("--delete"), "{warning}");
-    target.pipe("import /prod --overwrite --delete", &export, 0);
+    // The mirror of a chroot may lose all its top-level znodes.
+    target.pipe(&format!("{import} --server 127.0.0.1:{}/prod", server.port), &export, 0);
     assert_eq!(target.tree("/prod"), "/prod /prod/config");
 
     target.ok("delete /prod --recursive");

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, Read, Seek};
 
 use crate::admin::Json;
 use crate::auth::base64;
@@ -20,8 +20,10 @@ use crate::wire::{Acl, path};
 const NAME: &str = "ironkeeper-export";
 const VERSION: i64 = 1;
 const END: &str = r#"{"end":true}"#;
-/// Limits the memory for input that is no export.
-const MAX_LINE_BYTES: u64 = 1 << 30;
+/// A raised `jute.maxbuffer`, or the counters of a large tree, can make a line very long.
+const MAX_LINE_BYTES: usize = 1 << 30;
+/// A longer line is examined before it is held in memory, in case the input is no export.
+const CHUNK_BYTES: usize = 1 << 20;
 
 pub(super) fn header() -> String {
     json_line(&Json::object([("format", NAME.into()), ("version", VERSION.into())]))
@@ -122,6 +124,8 @@ enum Fault {
     Header,
     Version,
     Truncated,
+    TooLong,
+    NoMemory(usize),
     AfterEnd,
     Key(String),
     Value(String),
@@ -139,6 +143,10 @@ impl fmt::Display for InvalidExport {
             Fault::Header => f.write_str("expected the header that 'ironkeeper export' writes"),
             Fault::Version => f.write_str("this version of the format needs a newer IronKeeper"),
             Fault::Truncated => write!(f, "it is truncated before its last line, {END}"),
+            Fault::TooLong => {
+                write!(f, "it exceeds {} MiB, which no znode may", MAX_LINE_BYTES >> 20)
+            }
+            Fault::NoMemory(bytes) => write!(f, "not enough memory for its {bytes} bytes"),
             Fault::AfterEnd => write!(f, "text follows {END}"),
             Fault::Key(key) => write!(f, "unknown or repeated key {key:?}"),
             Fault::Value(key) => write!(f, "invalid value for {key:?}"),
@@ -161,7 +169,7 @@ pub(super) struct Reader<R> {
     pub counters: Counters,
 }
 
-impl<R: BufRead> Reader<R> {
+impl<R: BufRead + Seek> Reader<R> {
     pub fn new(input: R) -> Result<Self, InvalidExport> {
         let mut reader = Self { input, line: 0, last: None, counters: Counters::new() };
         reader.read_header().map_err(|fault| reader.error(fault))?;
@@ -214,10 +222,13 @@ impl<R: BufRead> Reader<R> {
     fn read_line(&mut self) -> Result<Option<Json>, Fault> {
         let mut bytes = Vec::new();
         while bytes.trim_ascii().is_empty() {
-            bytes.clear();
             self.line += 1;
-            let mut limited = self.input.by_ref().take(MAX_LINE_BYTES);
-            if limited.read_until(b'\n', &mut bytes).map_err(Fault::Io)? == 0 {
+            if self.read_up_to(CHUNK_BYTES, &mut bytes)? {
+                let len = self.measure_line(&mut bytes)?;
+                bytes.try_reserve_exact(len).map_err(|_| Fault::NoMemory(len))?;
+                self.read_up_to(len, &mut bytes)?;
+            }
+            if bytes.is_empty() {
                 return Ok(None);
             }
         }
@@ -230,6 +241,40 @@ impl<R: BufRead> Reader<R> {
             Err(_) => Err(Fault::Truncated),
         }
     }
+
+    /// Replaces `bytes` with the next part of a line. Returns whether the line may go on.
+    fn read_up_to(&mut self, limit: usize, bytes: &mut Vec<u8>) -> Result<bool, Fault> {
+        bytes.clear();
+        self.input.by_ref().take(limit as u64).read_until(b'\n', bytes).map_err(Fault::Io)?;
+        Ok(bytes.len() == limit && !bytes.ends_with(b"\n"))
+    }
+
+    /// Returns the length of the line that begins with `chunk`, and goes back to its start. Fails
+    /// if it can be neither a znode nor the end mark.
+    fn measure_line(&mut self, chunk: &mut Vec<u8>) -> Result<usize, Fault> {
+        if self.line == 1 {
+            return Err(Fault::Header);
+        }
+        let mut len = 0;
+        let mut last = None;
+        loop {
+            len += chunk.len();
+            last = chunk.trim_ascii_end().last().copied().or(last);
+            if len > MAX_LINE_BYTES {
+                return Err(Fault::TooLong);
+            }
+            if chunk.is_empty() || chunk.ends_with(b"\n") {
+                break;
+            }
+            self.read_up_to(CHUNK_BYTES, chunk)?;
+        }
+        match last {
+            None | Some(b'}') => self.input.seek_relative(-(len as i64)).map_err(Fault::Io)?,
+            _ if chunk.is_empty() => return Err(Fault::Truncated),
+            _ => return Err(Fault::Syntax("expected '}' at its end".into())),
+        }
+        Ok(len)
+    }
 }
 
 #[cfg(test)]
@@ -238,7 +283,7 @@ mod tests {
     use crate::cli::format;
 
     fn read(text: &[u8]) -> Result<Vec<Record>, InvalidExport> {
-        let mut reader = Reader::new(text)?;
+        let mut reader = Reader::new(io::Cursor::new(text))?;
         std::iter::from_fn(|| reader.next().transpose()).collect()
     }
 
@@ -265,6 +310,19 @@ mod tests {
         for len in 0..text.len() {
             let error = read(&text.as_bytes()[..len]).unwrap_err();
             assert!(matches!(error.fault, Fault::Truncated), "{len}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_long_line_is_read_if_it_can_be_a_znode_or_the_end_mark() {
+        let empty = record("/", Some(b"")).line().len();
+        for len in [CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 1] {
+            let large = record("/", Some(&vec![b'a'; len - empty]));
+            let end = end(Counters::from([(format!("/{}", "a".repeat(len)), 7)]));
+            let text = [header(), large.line(), end].join("\n");
+            assert_eq!(read(text.as_bytes()).unwrap(), [large]);
+            let error = read(&text.as_bytes()[..text.len() - 3]).unwrap_err();
+            assert!(matches!(error.fault, Fault::Truncated), "{error}");
         }
     }
 

@@ -4,14 +4,15 @@
 mod extra;
 mod input;
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, BufRead, IsTerminal, Seek};
 use std::iter;
 
 use super::format::{Counters, Reader, Record};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Opt, Subcommand};
 use crate::tools::console::listing::Listing;
-use crate::tools::console::output::{Progress, Report, progress};
+use crate::tools::console::output::{Progress, Report};
+use crate::tools::console::warnings::{self, warn};
 use crate::tools::operations::subtree::plan::{Outcome, Policy, Znode};
 use crate::tools::operations::subtree::summary::{Note, Summary};
 use crate::tools::operations::subtree::tree_client::{Absent, TreeClient};
@@ -69,8 +70,8 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         listing.add(format_args!("{action} {path}"), json);
     };
     let source = znodes(input.reader()?, top, counters)?;
-    // The target is the root, or that of a chroot, and has none of the export's znodes.
-    let mut is_unrelated_root = client.shown(top) == "/";
+    // The target is the ensemble's root, and has none of the export's znodes.
+    let mut is_unrelated_root = top == "/";
     let survey =
         writer::survey(client, policy, source, Progress::on_terminal(), |path, outcome| {
             is_unrelated_root &= path == "/" || outcome == Outcome::Created;
@@ -98,7 +99,7 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     report(&summary, &extra, top, policy)
 }
 
-fn validate(mut reader: Reader<impl BufRead>, top: &str) -> Result<Counters> {
+fn validate(mut reader: Reader<impl BufRead + Seek>, top: &str) -> Result<Counters> {
     while let Some(record) = reader.next()? {
         if paths::is_within(&paths::absolute(&record.path, top), paths::SYSTEM) {
             return Err(Error::refused(
@@ -121,7 +122,7 @@ fn check_parent(client: &mut TreeClient, top: &str) -> Result<()> {
 
 /// The records of an export, as the writer takes them.
 fn znodes(
-    mut reader: Reader<impl BufRead>,
+    mut reader: Reader<impl BufRead + Seek>,
     top: &str,
     counters: &Counters,
 ) -> Result<impl Iterator<Item = Result<Znode>>> {
@@ -178,8 +179,7 @@ fn warnings(summary: &Summary, extra: &Extra, policy: Policy) -> Vec<String> {
 }
 
 fn report(summary: &Summary, extra: &Extra, top: &str, policy: Policy) -> Result<Report> {
-    let warnings = warnings(summary, extra, policy);
-    warnings.iter().for_each(|warning| progress(format_args!("Warning: {warning}")));
+    warnings(summary, extra, policy).into_iter().for_each(warn);
     let Summary { created, unchanged, steps, .. } = *summary;
     let overwritten = summary.count(Note::Overwritten);
     let deleted = extra.deleted.map_or(String::new(), |count| format!(", deleted: {count}"));
@@ -219,7 +219,7 @@ fn report(summary: &Summary, extra: &Extra, top: &str, policy: Policy) -> Result
         ("extra", extra.remaining.count.into()),
         ("counter_steps", steps.into()),
         ("dry_run", policy.is_dry_run.into()),
-        ("warnings", Json::list(warnings)),
+        ("warnings", warnings::take()),
     ]);
     Ok(Report::new(format!("{verb} {top} ({counts})"), json))
 }

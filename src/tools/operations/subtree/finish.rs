@@ -22,7 +22,8 @@ use crate::wire::{Acl, CreateMode, ErrorCode, Stat, code};
 const OPTIONAL_ABOVE: u32 = 100_000;
 /// The size of a step in a multi, without its two paths.
 const STEP_BYTES: usize = 64;
-/// The child of a step. It exists only within a multi, so no client can read it.
+/// The child of a step. It exists only within a multi, so no client can read it. Its ACL grants
+/// nothing, because a server sends a watch event only to a client that may read the znode.
 const PLACEHOLDER: &str = "ironkeeper-restore";
 
 /// A znode that has been written, while its subtree is.
@@ -177,7 +178,7 @@ fn send_steps(client: &mut TreeClient, znodes: &[&mut Open]) -> Result<(Vec<usiz
     let mut operations = Vec::new();
     for parent in owners.iter().map(|owner| znodes[*owner].path.as_str()) {
         let path = paths::child(parent, PLACEHOLDER);
-        let acl = Some(Acl::open_unsafe());
+        let acl = Some(Acl::world(0));
         let flags = CreateMode::Persistent as i32;
         let create = CreateRequest { path: path.clone(), data: None, acl, flags };
         operations.push((parent, Op::Create(create)));

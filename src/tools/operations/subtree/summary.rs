@@ -12,6 +12,8 @@ use crate::wire::ErrorCode;
 /// The steps by which all sequence counters together may be advanced. Optional steps have the same
 /// limit on their own, so that they cannot cause a refusal.
 const MAX_STEPS: usize = 10_000_000;
+/// More steps are announced, since they can burden other clients and fill the audit log.
+const QUIET_STEPS: usize = 10_000;
 /// The number of paths that a report lists for each kind of entry.
 const EXAMPLES: usize = 10;
 
@@ -150,6 +152,18 @@ impl Summary {
     pub(super) fn counter_limit(&self) -> Option<Fault<'_>> {
         let needed = self.steps - self.optional_steps;
         (needed > MAX_STEPS).then_some(Fault::CounterLimit(needed, &self.furthest.1))
+    }
+
+    pub(super) fn step_warning(&self) -> Option<String> {
+        (self.steps > QUIET_STEPS).then(|| {
+            format!(
+                "Sequence counters need {} steps. Each writes two audit records, and sends two \
+                 events to persistent watches on the parent, and to the recursive watches of \
+                 superusers, or of all clients with skipACL or before ZooKeeper 3.8.4 and 3.9.2. \
+                 Pass --ignore-counters if their numbers may be given out again",
+                self.steps
+            )
+        })
     }
 
     pub fn missing_login(&self) -> Option<Fault<'_>> {

@@ -13,6 +13,7 @@ use super::{acl, live, paths};
 use crate::client;
 use crate::client::multi::Op;
 use crate::tools::console::output::Progress;
+use crate::tools::console::warnings;
 use crate::tools::remote::{Error, Kind, Result};
 use crate::wire::proto::{CreateRequest, CreateTtlRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, perms};
@@ -39,6 +40,7 @@ pub(crate) fn survey(
     if let Some(fault) = summary.counter_limit().or(missing_login) {
         return Err(fault.into());
     }
+    summary.step_warning().into_iter().for_each(warnings::warn);
     Ok(summary)
 }
 

@@ -87,14 +87,10 @@ pub(super) fn delete(
     };
     let survey = delete::survey(client, top, filter, &mut belonging(input, top)?, list)?;
     if is_unrelated_root && survey.chosen > 0 {
-        let remedy = match top {
-            "/" => "first delete the children of / with 'ironkeeper delete --recursive'",
-            _ => "remove the chroot from the connect string, and pass it as PATH",
-        };
         return Err(Error::refused(format!(
-            "Refusing to delete everything in {top} (znodes: {}), which has none of the export's \
-             top-level znodes. Check PATH for an empty variable. To replace the whole tree, \
-             {remedy}",
+            "Refusing to delete everything in / (znodes: {}), which has none of the export's \
+             top-level znodes. Check PATH for an empty variable. To replace the whole tree, first \
+             delete the children of / with 'ironkeeper delete --recursive'",
             survey.chosen
         )));
     }
