@@ -24,6 +24,8 @@ INTERVALS = (15, 30, 60)
 LEAD_IN, PAGE_DELAY, ALERT_MEMORY = 120, 240, 1200
 # The rules compare these with time(), which begins at 0 in promtool. A deadline keeps advancing.
 TIMES = ("ironkeeper_backup_deadline_seconds", "ironkeeper_backup_gap_time_seconds")
+# promtool limits the samples that a query may load.
+GROUPS = 10
 FIRING = 'ALERTS{{alertstate="firing",severity=~"{}"}}'
 
 # The value of each series, by the target's address.
@@ -52,15 +54,18 @@ class Recording:
         """The critical alerts that fire with any intervals."""
         end = LEAD_IN + len(self._seconds) + PAGE_DELAY
         jobs = [(interval, offset) for interval in INTERVALS for offset in range(interval)]
-        series = [it for job in jobs for it in self._series(*job, end)]
+        groups = [
+            [it for job in jobs[first::GROUPS] for it in self._series(*job, end)]
+            for first in range(GROUPS)
+        ]
         query = f"last_over_time({FIRING.format('critical')}[{end}s])"
-        return {name for it in INTERVALS for name in _alerts(directory, series, it, query, end)}
+        return {name for it in INTERVALS for name in _alerts(directory, groups, it, query, end)}
 
     def lasting_alerts(self, directory: Path) -> set[str]:
         """The alerts that do not end while the servers stay as they are."""
         interval, end = max(INTERVALS), LEAD_IN + len(self._seconds) + ALERT_MEMORY
         series = list(self._series(interval, 0, end))
-        return _alerts(directory, series, interval, FIRING.format(".*"), end)
+        return _alerts(directory, [series], interval, FIRING.format(".*"), end)
 
     def _record(self) -> None:
         while not self._stopping.wait(self._start + len(self._seconds) - time.time()):
@@ -115,21 +120,22 @@ class Recording:
 
 
 def _alerts(
-    directory: Path, series: list[dict[str, str]], interval: int, query: str, at: int
+    directory: Path, groups: list[list[dict[str, str]]], interval: int, query: str, at: int
 ) -> set[str]:
     """promtool can only compare, so it gets an empty expectation and prints the difference."""
     if not PROGRAMS.exists():
         unavailable("tests/interop/peers could not install Prometheus")
     check = {"expr": f"group by (alertname) ({query})", "eval_time": f"{at}s", "exp_samples": []}
-    test = {"interval": "1s", "input_series": series, "promql_expr_test": [check]}
+    tests = [{"interval": "1s", "input_series": it, "promql_expr_test": [check]} for it in groups]
     file = directory / "rule-test.yml"
     file.write_text(
         json.dumps(
-            {"rule_files": [str(RULES)], "evaluation_interval": f"{interval}s", "tests": [test]}
+            {"rule_files": [str(RULES)], "evaluation_interval": f"{interval}s", "tests": tests}
         )
     )
     command = [str(PROGRAMS / "promtool"), "test", "rules", str(file)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    names = set(re.findall(r'alertname="(\w+)"', done.stdout + done.stderr))
-    assert bool(names) == bool(done.returncode), done.stdout + done.stderr
+    output = done.stdout + done.stderr
+    names = set(re.findall(r'alertname="(\w+)"', output))
+    assert bool(names) == bool(done.returncode) and " err: " not in output, output
     return names

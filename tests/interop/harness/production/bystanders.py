@@ -20,7 +20,8 @@ from harness.production.site import Site
 STALL = 8
 # The servers log in the background, and an expected error must not count against the next step.
 LOG_DELAY = 0.5
-COMPLAINT = re.compile(r"^.*(?:\bERROR\b|\bresult=failure\b).*$", re.MULTILINE)
+# Only IronKeeper's errors have this form. Java logs one whenever a learner leaves.
+COMPLAINT = re.compile(r"^.*(?: - ERROR |\bresult=failure\b).*$", re.MULTILINE)
 
 
 class Member(NamedTuple):
