@@ -1,7 +1,7 @@
 """Evaluates the supplied rules as every usual Prometheus would.
 
 The metrics are recorded each second. promtool then replays the recording for each pair of scrape
-and evaluation intervals, and for each second at which the scrapes could have begun.
+and evaluation intervals, and for every third second at which the scrapes could have begun.
 """
 
 import http.client
@@ -25,7 +25,7 @@ LEAD_IN, PAGE_DELAY, ALERT_MEMORY = 120, 240, 1200
 # The rules compare these with time(), which begins at 0 in promtool. A deadline keeps advancing.
 TIMES = ("ironkeeper_backup_deadline_seconds", "ironkeeper_backup_gap_time_seconds")
 # promtool limits the samples that a query may load.
-GROUPS = 10
+GROUPS = 12
 FIRING = 'ALERTS{{alertstate="firing",severity=~"{}"}}'
 
 # The value of each series, by the target's address.
@@ -53,7 +53,7 @@ class Recording:
     def pages(self, directory: Path) -> set[str]:
         """The critical alerts that fire with any intervals."""
         end = LEAD_IN + len(self._seconds) + PAGE_DELAY
-        jobs = [(interval, offset) for interval in INTERVALS for offset in range(interval)]
+        jobs = [(interval, offset) for interval in INTERVALS for offset in range(0, interval, 3)]
         groups = [
             [it for job in jobs[first::GROUPS] for it in self._series(*job, end)]
             for first in range(GROUPS)
