@@ -10,6 +10,7 @@ pytest.register_assert_rewrite("harness")
 
 from harness import certificates, ensembles, failures, tiers, transports, zk
 from harness.cpu_times import CpuTimes
+from harness.model.tally import Tally
 from harness.network import NameServer, Network
 from harness.prerequisites import unavailable
 from harness.shards import Shard, shares_fixtures
@@ -46,6 +47,7 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     config.pluginmanager.register(tiers)
     config.pluginmanager.register(failures)
+    config.pluginmanager.register(Tally())
     if (shard := config.getoption("--shard")) is not None:
         config.pluginmanager.register(Shard(shard))
     if (count := config.getoption("--cpu-times")) is not None:

@@ -2,7 +2,7 @@
 
 runbook_verdicts.txt has Java's verdicts on the runbooks of the default run. `--server java-3.9.5`
 verifies them, and with IRONKEEPER_RECORD=1 records them again. For other seeds, Java runs whenever
-IronKeeper fails a check, and must fail too.
+IronKeeper fails a check, and must fail too. That never excuses wrong data.
 """
 
 import fcntl
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness import releases, zk
-from harness.model import runbooks
+from harness.model import runbooks, tally, verdicts
 from harness.model.executor import perform
 from harness.model.runbooks import FIVE, ONE, THREE, TWO_SITES, Layout, Runbook, generate
 
@@ -108,14 +108,17 @@ def test_scripted(kind, script):
 
 
 @pytest.mark.timeout(1800)
-def test_generated(kind, seed):
+def test_generated(kind, seed, request):
     steps = generate(seed)
     if seed in SAMPLE:
         compare_with_record(kind, f"seed-{seed}", steps)
-    elif failure := perform(kind, steps):
-        java = perform(zk.JAVA, steps[: failure.step + 1]) if kind == zk.OURS else failure
-        assert java, f"Java passes step {failure.step}, but here: {failure.reason}"
-        pytest.skip(f"Java fails at step {java.step}: {java.reason}")
+        return
+    failure = perform(kind, steps)
+
+    def with_java(count):
+        return perform(zk.JAVA, steps[:count]) if kind == zk.OURS else failure
+
+    tally.conclude(request.node, verdicts.against_java(len(steps), failure, with_java))
 
 
 def test_the_sample_has_every_procedure_and_option():

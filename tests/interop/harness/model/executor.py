@@ -18,7 +18,7 @@ from harness.corruption import NO_QUORUM, current_log
 from harness.model import runbooks
 from harness.model.generator import Step
 from harness.model.runbooks import LOGS, SNAPSHOTS, Hosts, Layout
-from harness.model.writer import NODE_EXISTS, Writer
+from harness.model.writer import Writer, log_in
 
 TIMEOUT = 60
 JOIN_TIMEOUT = 2
@@ -38,6 +38,7 @@ CONFIG = {
 USUAL_TIMEOUTS = {"tickTime": 2000, "initLimit": 10, "syncLimit": 5, "failoverTimeoutMs": None}
 # Java otherwise waits for up to a minute before it repeats its vote.
 JAVA_FLAGS = ["-Dzookeeper.fastleader.maxNotificationInterval=2000"]
+ZNODE_NAME = re.compile(rb"/([a-z][a-z0-9-]+)")
 
 T = TypeVar("T")
 
@@ -73,7 +74,11 @@ class Executor:
         # What each host had stored when it stopped, and the hosts that then started with less.
         self.stored: dict[int, list[int]] = {}
         self.behind: set[int] = set()
+        # The hosts in each host's server lines.
+        self.peers: dict[int, Hosts] = {}
         self.kept: set[str] = set()
+        # Writes without a reply, which are kept once a server has shown them.
+        self.uncertain: set[str] = set()
         self.backups: dict[str, set[str]] = {}
         self.serial = itertools.count()
         self.writer: Writer | None = None
@@ -86,20 +91,24 @@ class Executor:
         """Prints each step in a form that can be pasted into a test."""
         for index, step in enumerate(steps):
             print(f"{step},  # {index}", flush=True)
-            self.step, start = index, time.monotonic()
+            self.step = index
             try:
-                getattr(self, step[0])(*step[1:])
+                self._perform_step(step)
             except AssertionError as error:
                 self._print_logs()
                 if step[0] not in CHECKS:
                     raise
                 return Failure(index, str(error).splitlines()[0], isinstance(error, WrongData))
-            seconds = time.monotonic() - start
-            if step[0] in CHECKS and seconds > STALL:
-                print(f"# That took {seconds:.0f} s")
-                self._print_logs()
-                self.stalled.add(index)
         return None
+
+    def _perform_step(self, step: Step) -> None:
+        start = time.monotonic()
+        getattr(self, step[0])(*step[1:])
+        seconds = time.monotonic() - start
+        if step[0] in CHECKS and seconds > STALL:
+            print(f"# That took {seconds:.0f} s")
+            self._print_logs()
+            self.stalled.add(self.step)
 
     def _print_logs(self) -> None:
         for host, server in self.running.items():
@@ -157,6 +166,7 @@ class Executor:
         """Replaces zoo.cfg, and removes any dynamic configuration files."""
         for host in hosts:
             server = self._server(host)
+            self.peers[host] = voters + observers
             corruption.remove(server.directory.glob("zoo.cfg*"))
             with server.config_file().open("a") as file:
                 if quorum != runbooks.STANDALONE:
@@ -244,9 +254,11 @@ class Executor:
     def snapshot(self) -> None:
         """Sends filler transactions until every server has all kept writes in a snapshot."""
         filler = (wire.SET_DATA, wire.string("/") + wire.i32(0) + wire.i32(-1))
+        first = min(self.running)
+        batch = [filler] * (self.running[first].config["snapCount"] // 5)
 
         def fill() -> bool:
-            self._session(min(self.running), lambda it: list(tree.answers(it, [filler] * 20)))
+            self._session(first, lambda it: list(tree.answers(it, batch)))
             return all(map(self._full_snapshots, self.running))
 
         zk.wait_for("snapshots", fill, TIMEOUT, every=0.1)
@@ -254,7 +266,7 @@ class Executor:
     def _full_snapshots(self, host: int) -> list[Path]:
         def is_full(data: bytes) -> bool:
             is_sealed = data.endswith(wire.string("/"))
-            return is_sealed and all(name.encode() in data for name in self.kept)
+            return is_sealed and self.kept <= {it.decode() for it in ZNODE_NAME.findall(data)}
 
         return [file for file in self._by_zxid(host, SNAPSHOTS) if is_full(file.read_bytes())]
 
@@ -279,6 +291,7 @@ class Executor:
     def expect(self, backup: str | None) -> None:
         """From now on, the runbook keeps only the writes of this backup."""
         self.kept = set(self.backups[backup]) if backup else set()
+        self.uncertain.clear()
 
     def write(self) -> None:
         """A client writes until the next check, which expects all of its writes."""
@@ -292,47 +305,65 @@ class Executor:
         if exception in runbooks.EXCEPTIONS and self.kind == zk.OURS:
             zk.wait_for("service or a remedy", self._serves_or_remedied, TIMEOUT, every=0.1)
         self.behind.clear()
-        for host, names in self._write_and_read().items():
+        hosts = self._await_service(exception == runbooks.OLD_LINES_REMAIN)
+        for host, names in self._write_and_read(hosts).items():
+            self.kept |= names & self.uncertain
             if lost := self.kept - names:
                 raise WrongData(f"host {host} lacks {sorted(lost)}")
             if discarded := names - self.kept:
                 raise WrongData(f"host {host} still has {sorted(discarded)}")
-        zk.wait_for("the writes to reach every disk", self._is_stored, TIMEOUT)
+        self._await_disks(hosts)
 
-    def _write_and_read(self) -> dict[int, set[str]]:
+    def _await_service(self, has_old_lines: bool) -> Hosts:
+        """Returns the hosts that must serve."""
+
+        def followers_of_leader() -> Hosts:
+            leader = next((h for h, it in self.running.items() if self._mode(it) == "leader"), None)
+            hosts = [host for host in self.running if leader in self.peers[host]]
+            return hosts if all(self._mode(self.running[host]) for host in hosts) else []
+
+        if has_old_lines:
+            return zk.wait_for("a leader and its followers", followers_of_leader, TIMEOUT, 0.05)
+        for host, server in self.running.items():
+            zk.wait_for(f"host {host} to serve", lambda s=server: self._mode(s), TIMEOUT, 0.05)
+        return list(self.running)
+
+    def _write_and_read(self, hosts: Hosts) -> dict[int, set[str]]:
         def write(client: wire.Connection) -> None:
-            assert client.call(wire.CREATE, wire.create(f"/{name}")) in (0, NODE_EXISTS)
+            name = f"write-{next(self.serial):03}"
+            self.uncertain.add(name)
+            tree.must(client, wire.CREATE, wire.create(f"/{name}"))
+            self.kept.add(name)
 
         def read(client: wire.Connection) -> set[str]:
             tree.must(client, wire.SYNC, wire.string("/"))
             reply = tree.answer(client, wire.GET_CHILDREN, wire.string("/") + wire.flag(False))
             return set(reply.names()) - {"zookeeper"}
 
-        for host, server in self.running.items():
-            zk.wait_for(f"host {host} to serve", lambda s=server: self._serves(s), TIMEOUT, 0.05)
-        name = f"write-{next(self.serial):03}"
         if self.writer:
             self.writer.stop()
             self.kept.update(self.writer.acknowledged)
-            # Its last attempt may have been applied. Repeating it settles that.
-            name, self.writer = self.writer.pending, None
-        self._session(min(self.running), write)
-        self.kept.add(name)
-        return {host: self._session(host, read) for host in self.running}
+            self.uncertain.update(self.writer.attempted)
+            self.writer = None
+        self._session(min(hosts), write)
+        return {host: self._session(host, read) for host in hosts}
 
-    def _serves(self, server: zk.Server) -> bool:
+    def _mode(self, server: zk.Server) -> str | None:
         for host, each in self.running.items():
             assert each.alive, f"host {host} exited with {each.process.poll()}"
-        return server.mode() is not None
+        return server.mode()
 
-    def _is_stored(self) -> bool:
+    def _await_disks(self, hosts: Hosts) -> None:
         """A quorum acknowledges a write, but the next step may rely on any one disk."""
 
         def last_logged(host: int) -> int:
             logs = self._by_zxid(host, LOGS)[-2:]
             return max((zxid for log in logs for _, zxid in log_files.records(log)), default=0)
 
-        return len(set(map(last_logged, self.running))) == 1
+        last = max(map(last_logged, hosts))
+        zk.wait_for(
+            "the writes to reach every disk", lambda: min(map(last_logged, hosts)) >= last, TIMEOUT
+        )
 
     def _session(self, host: int, action: Callable[[wire.Connection], T]) -> T:
         """Repeats the action if an election interrupts it."""
@@ -341,6 +372,7 @@ class Executor:
             try:
                 client = tree.client(self.running[host], tree.WHOLE_TEST)
                 with client.socket:
+                    log_in(client)
                     result = action(client)
                     tree.must(client, wire.CLOSE_SESSION, b"")
             except (AssertionError, OSError):

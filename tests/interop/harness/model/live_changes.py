@@ -1,7 +1,7 @@
 """Runbooks that change the membership while a client writes, also with one voter dead.
 
 Server lines change by one voter at a time. Old and new quorums then overlap, so that no order of
-elections may lose a write.
+elections may lose a write. The steps are for `ProductionExecutor`.
 """
 
 import random
@@ -9,7 +9,7 @@ from dataclasses import astuple
 
 from harness.model import runbooks
 from harness.model.generator import Step
-from harness.model.runbooks import EVERYTHING, RECONFIG, Hosts, Layout, without
+from harness.model.runbooks import EVERYTHING, OLD_LINES_REMAIN, RECONFIG, Hosts, Layout, without
 
 
 def generate(seed: int) -> list[Step]:
@@ -20,6 +20,11 @@ def generate(seed: int) -> list[Step]:
     runbook = LiveChanges(source, layout, *options)
     for _ in range(runbooks.PROCEDURES):
         runbook.live_procedure()
+    runbook.leave()
+    started = (host for step in runbook.steps if step[0] == "start" for host in step[1])
+    first_new = next((host for host in started if host not in layout.hosts), layout.hosts[0])
+    slow = (first_new, runbook.first_leader, first_new)[seed % 3]
+    runbook.equip(("tls", "plaintext")[seed % 2], slow)
     # After a reconfiguration, the stored membership can override the lines that these edit.
     if RECONFIG not in options:
         runbook.related = set(runbook.hosts)
@@ -30,8 +35,20 @@ def generate(seed: int) -> list[Step]:
 
 class LiveChanges(runbooks.Generator):
     def __init__(self, source: random.Random, layout: Layout, *options: str) -> None:
-        super().__init__(source, layout, runbooks.USUAL_TIMEOUTS, *options)
         self.dead: Hosts = []
+        self.first_hosts, self.first_leader = layout.hosts, layout.hosts[len(layout.hosts) // 2]
+        super().__init__(source, layout, runbooks.USUAL_TIMEOUTS, *options)
+
+    def set_up(self) -> None:
+        """With equal data, the highest ID of the first quorum leads."""
+        first = [host for host in self.hosts if host <= self.first_leader]
+        self.serve(first)
+        self.serve(without(self.hosts, first))
+        self.emit("start_bystanders")
+
+    def equip(self, security: str, slow_host: int) -> None:
+        """Every runbook needs this once. It comes last, when the hosts are known."""
+        self.steps.insert(1, ("equip", self.first_hosts, security, slow_host))
 
     @property
     def live(self) -> Hosts:
@@ -91,6 +108,11 @@ class LiveChanges(runbooks.Generator):
 
     # ---- their parts --------------------------------------------------------------------------
 
+    def leave(self) -> None:
+        """Precedes an outage, and the end. The check lets the last writes reach every disk."""
+        self.emit("stop_bystanders", bool(self.dead))
+        self.emit("check")
+
     def lose(self, host: int) -> None:
         self.dead = [host]
         self.emit("write")
@@ -115,7 +137,7 @@ class LiveChanges(runbooks.Generator):
         self.configure([host], layout)
         self.emit("start", [host])
 
-    def change_to(self, layout: Layout, order: Hosts) -> None:
+    def change_to(self, layout: Layout, order: Hosts, *exception: str) -> None:
         """By a reconfiguration if that is enabled, and otherwise by restarts in this order."""
         self.layout = layout
         if RECONFIG in self.options:
@@ -126,11 +148,14 @@ class LiveChanges(runbooks.Generator):
         for host in order:
             self.emit("write")
             self.restart_with(host, layout)
-            self.emit("check")
+            self.emit("check", *(exception if host != order[-1] else ()))
 
     def add(self, new: int, order: Hosts, starts_first: bool) -> None:
         """With a dead voter, the new one may serve only once a member has its line."""
         layout = Layout([*self.hosts, new], [])
+        # An observer cannot vote for its own promotion.
+        if RECONFIG in self.options and not layout.is_quorum(self.live):
+            self.revive()
         # The first member to restart cannot join a leader that has no quorum under the new lines.
         would_stay_out = self.layout.is_quorum(order[1:]) and not layout.is_quorum(order[1:])
         self.emit("write")
@@ -144,8 +169,8 @@ class LiveChanges(runbooks.Generator):
             self.restart_with(order[0], layout)
             self.emit("let_join", order[0])
             self.start_empty([new], layout)
-        self.emit("check")
-        self.change_to(layout, order[1:])
+        self.emit("check", *([] if RECONFIG in self.options else [OLD_LINES_REMAIN]))
+        self.change_to(layout, order[1:], OLD_LINES_REMAIN)
 
     def remove(self, host: int) -> None:
         self.emit("stop", without([host], self.dead))
@@ -158,8 +183,10 @@ class LiveChanges(runbooks.Generator):
         voters, observed = self.live, Layout(self.hosts, site)
         self.start_empty(site, observed)
         self.change_to(observed, voters)
+        self.leave()
         self.emit("stop", site)
         self.emit("kill", voters)
         self.dead = []
         self.configure(site, Layout(site, []))
         self.serve(site)
+        self.emit("start_bystanders")

@@ -19,6 +19,9 @@ PROCEDURES = 3
 QUORUM_LOST_DATA = "a quorum has lost data"
 DIRECTORY_MISSING = "a separate directory is missing"
 EXCEPTIONS = (QUORUM_LOST_DATA, DIRECTORY_MISSING)
+# As with Java, a member cannot follow a leader that its server lines lack. So if an added voter is
+# elected during the rolling restart, the members with the old lines serve only after their turn.
+OLD_LINES_REMAIN = "some members lack the line of the new voter"
 
 # File name patterns. Only EVERYTHING includes IronKeeper's state files.
 LOGS, SNAPSHOTS, EPOCHS = "log.*", "snapshot.*", "currentEpoch acceptedEpoch"
@@ -82,12 +85,15 @@ class Runbook:
         self.layout, self.options = layout, options
         self.steps: list[Step] = [("use", *options)]
         self.configure(layout.hosts, layout)
-        self.serve(layout.hosts)
-        self.restart()
+        self.set_up()
 
     @property
     def hosts(self) -> Hosts:
         return self.layout.hosts
+
+    def set_up(self) -> None:
+        self.serve(self.hosts)
+        self.restart()
 
     def emit(self, *step: object) -> None:
         if step[1:2] != ([],):
