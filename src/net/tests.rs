@@ -2,6 +2,7 @@
 
 mod isolation;
 mod lease;
+mod races;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

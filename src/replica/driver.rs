@@ -14,7 +14,7 @@ use crate::quorum::admission::Identities;
 use crate::quorum::leader::LinkId;
 use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::storage::{LogCommand, MemberState};
-use crate::tree::{DataTree, Db};
+use crate::tree::{DataTree, Db, DbState};
 
 /// The longest time between two batches of a process that is not paused, ms.
 const MAX_SLEEP_MS: i64 = 1_000;
@@ -266,7 +266,7 @@ impl Driver {
         replica.commit(&mut db, now, out);
         host.applied(&db.tree);
         host.stepped(replica, Cx { db: &db, now }, &out.commands[known..]);
-        send_to_clients(replica, out, host);
+        send_under_lock(&mut db, replica, out, host);
         drop(db);
         host.execute(Output::WakeClients, replica);
         replica.end_batch(out);
@@ -340,6 +340,16 @@ impl Replica {
     pub fn step(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
         self.handle(event.into(), cx, out);
     }
+}
+
+/// Borrows from the write guard, so that releasing the lock before this call does not compile.
+fn send_under_lock(
+    _locked: &mut DbState,
+    replica: &mut Replica,
+    out: &mut Outputs,
+    host: &mut impl Host,
+) {
+    send_to_clients(replica, out, host);
 }
 
 /// Call after applying what is committed, which the end of a barrier promises.
