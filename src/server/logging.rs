@@ -7,6 +7,7 @@
 //! callers never wait for a destination ([`lines`]). Messages at INFO and above are limited in rate
 //! ([`limiter`]) and in length.
 
+mod console;
 mod destination;
 mod limiter;
 mod lines;
@@ -174,19 +175,21 @@ impl Logger {
 
     fn write(&self, level: Level, line: &[u8], is_wanted: impl Fn(&Output) -> bool) {
         for writer in self.writers.iter().filter(|writer| is_wanted(&writer.output)) {
-            let prefixed = writer.is_journal.then(|| [journal_prefix(level), line].concat());
+            let prefix = journal_prefix(level).filter(|_| writer.is_journal);
+            let prefixed = prefix.map(|prefix| [prefix, line].concat());
             let _ = (&writer.lines).write(prefixed.as_deref().unwrap_or(line));
         }
     }
 }
 
-/// The journal takes a line's priority from this prefix, and removes it. See sd-daemon(3).
-fn journal_prefix(level: Level) -> &'static [u8] {
+/// The journal takes a line's priority from this prefix, and removes it. See sd-daemon(3). With
+/// `SyslogLevelPrefix=no` it stays in the text, so INFO has none and gets the unit's `SyslogLevel`.
+fn journal_prefix(level: Level) -> Option<&'static [u8]> {
     match level {
-        Level::Error => b"<3>",
-        Level::Warn => b"<4>",
-        Level::Info => b"<6>",
-        Level::Debug | Level::Trace => b"<7>",
+        Level::Error => Some(b"<3>"),
+        Level::Warn => Some(b"<4>"),
+        Level::Info => None,
+        Level::Debug | Level::Trace => Some(b"<7>"),
     }
 }
 

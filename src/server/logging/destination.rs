@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::console::Console;
 use crate::base::sys;
 
 /// The size in bytes at which a file is rotated, and the number of old files that are kept.
@@ -56,11 +57,12 @@ pub(super) fn open(candidates: &[Destination]) -> Box<dyn Write> {
     let Destination::File(path, limits) = first else {
         // `Stdout` would keep what it could not write, and try again when the process exits.
         return match io::stdout().as_fd().try_clone_to_owned() {
-            Ok(output) => Box::new(File::from(output)),
-            Err(_) => Box::new(io::stdout()),
+            Ok(output) => Box::new(Console(File::from(output))),
+            Err(_) => Box::new(Console(io::stdout())),
         };
     };
     match RollingFile::open(path.clone(), *limits) {
+        Ok(file) if is_output(&file.file) => Box::new(Console(file)),
         Ok(file) => Box::new(file),
         Err(error) => {
             let next = rest.first().and_then(Destination::path);

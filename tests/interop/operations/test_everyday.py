@@ -44,12 +44,12 @@ def test_shared_options_may_precede_the_command(lab):
 
 
 @pytest.mark.parametrize("stream", ["/proc/$$/fd/1", "/dev/null"])
-def test_only_lines_for_the_journal_have_a_priority(lab, stream):
+def test_only_the_journal_gets_priorities_and_none_for_info(lab, stream):
     server = lab.server(zk.OURS, {"maxClientCnxnz": 1})
     server.launcher = ["sh", "-c", f'JOURNAL_STREAM=$(stat -Lc %d:%i {stream}) exec "$@"', "-"]
     server.start().stop()
     found = re.findall(r"^(<.>)?\d.*? - (INFO|WARN) ", server.log.read_text(), re.MULTILINE)
-    prefixes = ("", "") if stream == "/dev/null" else ("<6>", "<4>")
+    prefixes = ("", "") if stream == "/dev/null" else ("", "<4>")
     assert set(found) == set(zip(prefixes, ("INFO", "WARN")))
 
 
