@@ -81,6 +81,8 @@ use watchdog::Watchdog;
 /// How long the name of the client address may be unknown if it is this server's own: that of a
 /// container is published some seconds after its start.
 const NAME_LIMIT: Duration = Duration::from_secs(30);
+/// How long a slow DNS lookup for an HTTP port may delay `Server started`. Clients do not wait.
+const HTTP_BIND_LIMIT: Duration = Duration::from_secs(2);
 /// What an end in good order may take.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
@@ -180,6 +182,9 @@ fn start(config: Config, arguments: &[String]) -> Result<Server, Failure> {
     let security = preflight::run(&config).map_err(|mut errors| errors.remove(0))?;
     preflight::log_address_warnings(Arc::clone(&config));
     let server = Server::start(config, security, started)?;
+    // Test fixtures read the log up to the next line, and expect every port in it.
+    let deadline = Instant::now() + HTTP_BIND_LIMIT;
+    server.http.iter().flatten().for_each(|listener| listener.wait_for_attempt(deadline));
     log::info!("Server started in {} ms", started.elapsed().as_millis());
     Ok(server)
 }

@@ -125,7 +125,7 @@ struct Shared {
     role: &'static str,
     backlog: i32,
     ports: Mutex<Ports>,
-    /// Signalled when the addresses change or the listener stops.
+    /// Signalled when the addresses change, an attempt to bind ends, or the listener stops.
     changed: Condvar,
     registry: Registry,
     waker: Waker,
@@ -137,6 +137,8 @@ struct Ports {
     generation: Option<u64>,
     /// Each socket with the generation that requested it.
     sockets: Vec<(u64, TcpListener)>,
+    /// The newest generation for which the result of an attempt to bind has been reported.
+    reported: u64,
 }
 
 impl Listener {
@@ -153,7 +155,7 @@ impl Listener {
         let waker = Waker::new(&registry, WAKE)?;
         sockets.iter().try_for_each(|socket| register(&registry, socket))?;
         let sockets = sockets.into_iter().map(|socket| (0, socket)).collect();
-        let ports = Mutex::new(Ports { generation: Some(0), sockets });
+        let ports = Mutex::new(Ports { generation: Some(0), sockets, reported: 0 });
         let changed = Condvar::new();
         let shared = Arc::new(Shared { role, backlog, ports, changed, registry, waker });
         let own = Arc::clone(&shared);
@@ -197,8 +199,18 @@ impl Listener {
             {
                 on_listening(bound.port());
             }
+            drop(ports);
+            shared.mark_reported(generation);
         };
         thread::Builder::new().name("bind".into()).spawn(bind).map(drop)
+    }
+
+    /// Waits until the first attempt to bind the current addresses has succeeded or failed, and has
+    /// been reported. Only a slow DNS lookup makes that take until the deadline.
+    pub(crate) fn wait_for_attempt(&self, deadline: Instant) {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let is_pending = |ports: &mut Ports| ports.generation.is_some_and(|it| it > ports.reported);
+        drop(self.shared.changed.wait_timeout_while(self.shared.lock(), timeout, is_pending));
     }
 
     /// Where it accepts connections now, if anywhere.
@@ -309,12 +321,19 @@ impl Shared {
             if self.lock().sockets.is_empty() {
                 on_failure(&failure, began.elapsed());
             }
+            self.mark_reported(generation);
             let is_wanted = |ports: &mut Ports| ports.generation == Some(generation);
             let paused = self.changed.wait_timeout_while(self.lock(), backoff.pause(), is_wanted);
             if !is_wanted(&mut paused.unwrap_or_else(PoisonError::into_inner).0) {
                 return;
             }
         }
+    }
+
+    fn mark_reported(&self, generation: u64) {
+        let mut ports = self.lock();
+        ports.reported = ports.reported.max(generation);
+        self.changed.notify_all();
     }
 
     /// Binds one address, unless this generation has been superseded.
@@ -386,6 +405,25 @@ mod tests {
         );
         listener.stop();
         assert!(arrivals.try_iter().all(|failed| failed) && arrivals.recv().is_err());
+    }
+
+    #[test]
+    fn the_wait_for_an_attempt_ends_with_its_report() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        for (port, is_free) in [(0, true), (taken.local_addr().unwrap().port(), false)] {
+            let listener = Listener::start("tests", 0, Vec::new(), |_| {}).unwrap();
+            let (sender, reports) = unbounded();
+            let report = move |is_bound| {
+                thread::sleep(Duration::from_millis(20));
+                let _ = sender.send(is_bound);
+            };
+            let (addresses, failed) = (vec![Address::new("127.0.0.1", port)], report.clone());
+            let on_failure = move |_: &io::Error, _| failed(false);
+            listener.move_and_notify(addresses, on_failure, move |_| report(true)).unwrap();
+            let deadline = Instant::now() + LONG;
+            listener.wait_for_attempt(deadline);
+            assert_eq!((reports.try_recv(), Instant::now() < deadline), (Ok(is_free), true));
+        }
     }
 
     #[test]
