@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) const FILE_NAME: &str = "ironkeeper.running";
 
-/// An empty file in `dataDir`, which only a clean stop removes.
+/// An empty file in `dataDir`, which a clean stop removes and a crash leaves behind.
 pub(super) struct RunMarker {
     path: PathBuf,
     /// Also set if the file cannot be created, as on a disk that makes the server exit.
@@ -20,6 +20,15 @@ impl RunMarker {
 
     pub fn remove(self) {
         // At worst, the next start counts as unplanned.
-        let _ = fs::remove_file(self.path);
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+impl Drop for RunMarker {
+    /// A refused start leaves `dataDir` as it was, with or without the marker of an earlier run.
+    fn drop(&mut self) {
+        if !self.follows_failure {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
