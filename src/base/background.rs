@@ -3,17 +3,38 @@
 use std::cell::Cell;
 use std::hint::black_box;
 use std::io;
+use std::sync::Once;
 use std::thread;
 use std::time::Instant;
 
 use crate::base::{disk_calls, sys};
 
-/// Does a job when the machine has nothing better to do, so that clients hardly notice it; returns
-/// when it is done. On a thread of its own: a priority once lowered stays low.
-pub fn run<T: Send>(name: &str, job: impl FnOnce() -> T + Send) -> io::Result<T> {
+/// How a long job competes for the CPU.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// Clients hardly notice the job. It also gives way to every other process on the host, so this
+    /// is wrong for work that a server must finish before it can serve or stop.
+    Low,
+    Normal,
+}
+
+/// Runs a job and returns its result. At low priority it gets a thread of its own, because a thread
+/// cannot raise its priority again.
+pub(crate) fn run<T: Send>(
+    name: &str,
+    priority: Priority,
+    job: impl FnOnce() -> T + Send,
+) -> io::Result<T> {
+    static WARNING: Once = Once::new();
+    if priority == Priority::Normal {
+        return Ok(job());
+    }
     let job = || {
-        // Without, it is only quicker than it should be.
-        let _ = sys::lower_thread_priority();
+        if let Err(e) = sys::lower_thread_priority() {
+            WARNING.call_once(|| {
+                log::warn!("Failed to lower the priority of the {name} thread: {e}");
+            });
+        }
         job()
     };
     thread::scope(|scope| {

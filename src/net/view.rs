@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicUsize};
 
 use super::lease::PublishedLease;
+use crate::base::background::Priority;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::memory_limit::MemoryLimit;
 use crate::wire::epoch_start;
@@ -26,6 +27,7 @@ pub enum Serving {
 pub struct ServerView {
     serving: AtomicU8,
     behind: AtomicBool,
+    is_established: AtomicBool,
     epoch: AtomicI64,
     pub(crate) lease: PublishedLease,
     min_session_timeout_ms: i32,
@@ -41,6 +43,7 @@ impl ServerView {
         Self {
             serving: AtomicU8::new(Serving::No as u8),
             behind: AtomicBool::new(false),
+            is_established: AtomicBool::new(false),
             epoch: AtomicI64::new(0),
             lease: PublishedLease::default(),
             min_session_timeout_ms,
@@ -69,6 +72,16 @@ impl ServerView {
     /// Connections that exist are not touched: that takes a `ToIo::CloseAll`.
     pub fn set_serving(&self, serving: Serving) {
         self.serving.store(serving as u8, Release);
+    }
+
+    /// Sets whether this server's role handles requests, if only those of its learners.
+    pub(crate) fn set_established(&self, is_established: bool) {
+        self.is_established.store(is_established, Relaxed);
+    }
+
+    /// The priority of sending a snapshot. Without a quorum, all clients may be waiting for it.
+    pub(crate) fn sync_priority(&self) -> Priority {
+        if self.is_established.load(Relaxed) { Priority::Low } else { Priority::Normal }
     }
 
     /// Sets the established epoch in which this server serves.

@@ -361,7 +361,8 @@ impl<F: Fn(LinkId, LinkEvent) + Sync> Writer<F> {
                 let snap = QuorumPacket::bare(packet::SNAP, tree.last_zxid());
                 let mut out = self.begin_long("of the snapshot sent")?;
                 out.write_all(&snap.to_bytes())?;
-                background::run("snapshot-link", || snapshot::write_stream(&tree, &mut out))??;
+                let write = || snapshot::write_stream(&tree, &mut out);
+                background::run("snapshot-link", self.settings.view.sync_priority(), write)??;
                 self.outbox.lock().has_view = false;
                 Ok(())
             }

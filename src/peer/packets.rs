@@ -13,7 +13,7 @@ use mio::{Interest, Registry, Token};
 
 use super::link_settings::{FIRST_LEARNER_LINK, LinkSettings};
 use super::progress::TransferProgress;
-use crate::base::{background, large_snapshot};
+use crate::base::large_snapshot;
 use crate::quorum::leader::LinkId;
 use crate::replica::LinkEvent;
 use crate::storage::snapshot;
@@ -196,8 +196,7 @@ fn read_snapshot(
     }
     let progress = TransferProgress::new(id, "of the leader's snapshot received");
     let reader = ProgressReader { id, input, report, progress };
-    let read = || snapshot::read_stream_ahead(reader, zxid, settings.tree_options);
-    let (tree, surplus) = background::run("snapshot-link", read)??;
+    let (tree, surplus) = snapshot::read_stream_ahead(reader, zxid, settings.tree_options)?;
     input.start -= surplus;
     Ok(Box::new(tree))
 }

@@ -580,7 +580,7 @@ impl Replica {
         self.take_snapshot(tree, out);
     }
 
-    fn role_serves(&self) -> bool {
+    pub(crate) fn role_serves(&self) -> bool {
         match &self.role {
             Role::Standalone(_) => true,
             Role::Leading(leading) => leading.authority.is_some(),

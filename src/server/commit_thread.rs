@@ -149,6 +149,7 @@ impl Host for CommitThread {
                 self.send_to_log(vec![Packed::MemberState(Box::new(state.clone()))]);
             }
             Output::Link(link, commands) => {
+                self.view.set_established(replica.role_serves());
                 let peers = self.peers.as_mut().expect("only ensemble members have links");
                 peers.deliver(link, commands, |stats| {
                     if let Some(sid) = replica.learner_id(link) {

@@ -16,9 +16,9 @@ use super::log_recorder::LogRecorder;
 use super::peers::{Links, wait_until_handled};
 use crate::base::busy_clock;
 use crate::base::disk_calls::{self, Waiter};
+use crate::base::large_snapshot;
 use crate::base::mailbox::{Receiver, Sender, UNBOUNDED, mailbox};
 use crate::base::metrics::ServerMetrics;
-use crate::base::{background, large_snapshot};
 use crate::net::ServerView;
 use crate::quorum::leader::LinkId;
 use crate::replica::driver::Input;
@@ -186,18 +186,9 @@ impl LogThread {
                 )
             )
         };
-        if !commands.iter().any(installs) {
-            return self.write_here(commands);
+        if commands.iter().any(installs) {
+            self.recorder.wait();
         }
-        self.recorder.wait();
-        background::run("snapshot-log", || self.write_here(commands))
-            .unwrap_or_else(|e| exit::on_bug(&format!("cannot start a snapshot thread: {e}")))
-    }
-
-    fn write_here(
-        &mut self,
-        commands: Vec<Packed<LogCommand>>,
-    ) -> Result<Vec<LogEvent>, StorageError> {
         let (mut reports, mut appended) = (Vec::new(), 0);
         for command in commands {
             match command {

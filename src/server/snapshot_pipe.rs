@@ -20,9 +20,9 @@ enum Piece {
     End,
 }
 
-/// The encoder's thread could not be started.
+/// A thread for a snapshot could not be started.
 #[derive(Debug)]
-pub(super) struct NoThread(io::Error);
+pub(super) struct NoThread(pub io::Error);
 
 impl fmt::Display for NoThread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

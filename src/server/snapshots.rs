@@ -16,6 +16,7 @@ use super::dir_lock;
 use super::file_monitor::FileMonitor;
 use super::snapshot_pipe::{NoThread, SnapshotPipe};
 use super::{disk_space, exit};
+use crate::base::background::{self, Priority};
 use crate::base::mailbox;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::memory_limit::MemoryLimit;
@@ -42,7 +43,7 @@ pub struct PurgePlan {
 }
 
 /// What to write, and who waits for it.
-type Job = (FrozenTree, Option<SnapshotFor>, Option<large_snapshot::Pending>);
+type Job = (FrozenTree, Option<SnapshotFor>, Option<large_snapshot::Pending>, Priority);
 
 /// The way to the snapshot thread.
 #[derive(Clone)]
@@ -77,16 +78,17 @@ impl Snapshots {
 
     pub fn take(&self, tree: FrozenTree, whom: Option<SnapshotFor>) {
         let is_large = tree.snapshot_bytes() > self.memory.limit().outgoing_data() as u64;
-        if self.jobs.try_send((tree, whom, is_large.then(large_snapshot::Pending::new))).is_err() {
+        let pending = is_large.then(large_snapshot::Pending::new);
+        if self.jobs.try_send((tree, whom, pending, Priority::Low)).is_err() {
             log::warn!("Too busy to snap, skipping");
         }
     }
 
-    /// Writes a snapshot after the pending one.
+    /// Writes a snapshot after the pending one, for a server that no longer serves.
     pub fn take_and_wait(&self, tree: FrozenTree) -> Option<SnapshotFile> {
         let (done, saved) = bounded(1);
         let report = SnapshotFor(Box::new(move |file| drop(done.send(file))));
-        self.jobs.send((tree, Some(report), None)).ok()?;
+        self.jobs.send((tree, Some(report), None, Priority::Normal)).ok()?;
         saved.recv().ok()?
     }
 }
@@ -100,14 +102,13 @@ fn run(
     metrics: &ServerMetrics,
     memory: &MemoryGauge,
 ) {
-    if let Err(e) = sys::lower_thread_priority() {
-        log::warn!("Failed to lower the priority of the snapshot thread: {e}");
-    }
     let mut next_purge = Instant::now();
     loop {
         if let Some(plan) = plan.filter(|_| Instant::now() >= next_purge) {
             next_purge = Instant::now() + plan.interval;
-            if let Err(error) = purge_old(settings, plan.retain) {
+            let purge = || purge_old(settings, plan.retain);
+            let purged = background::run("snapshot", Priority::Low, purge);
+            if let Err(error) = purged.unwrap_or_else(|_no_thread| purge()) {
                 log::error!(
                     "Error occurred while purging: {error}. Retrying in {:?}",
                     plan.interval
@@ -119,10 +120,12 @@ fn run(
             None => Duration::from_secs(3600),
         };
         match jobs.recv_timeout(wait) {
-            Ok((tree, whom, pending)) => {
+            Ok((tree, whom, pending, priority)) => {
                 let zxid = tree.last_zxid();
                 manifest.begin_snapshot();
-                let saved = save_and_count(settings, tree, metrics, memory);
+                // Until a repair ends, data may be only in memory, and a shutdown waits for it.
+                let priority = if manifest.has_defects() { Priority::Normal } else { priority };
+                let saved = save_and_count(settings, tree, priority, metrics, memory);
                 drop(pending);
                 let saved = saved.unwrap_or_else(|error| exit::on_disk_error(&error));
                 // The log is not rolled for a snapshot that an operator has requested.
@@ -179,7 +182,8 @@ pub fn catch_up(
     if logs > MOST_LOGS
         && !boot.has_hole
         && boot.last_logged > boot.newest_snapshot
-        && save(settings, tree.freeze(), &MemoryGauge::new(MemoryLimit::NONE))?.is_some()
+        && save(settings, tree.freeze(), Priority::Normal, &MemoryGauge::new(MemoryLimit::NONE))?
+            .is_some()
     {
         boot.newest_snapshot = boot.last_logged;
     }
@@ -189,11 +193,12 @@ pub fn catch_up(
 fn save_and_count(
     settings: &StorageSettings,
     tree: FrozenTree,
+    priority: Priority,
     metrics: &ServerMetrics,
     memory: &MemoryGauge,
 ) -> Result<Option<SnapshotFile>, StorageError> {
     let started = Instant::now();
-    let saved = save(settings, tree, memory)?;
+    let saved = save(settings, tree, priority, memory)?;
     if saved.is_some() {
         metrics.snapshottime.add(started.elapsed().as_millis() as i64);
         metrics.failed_snapshots.reset();
@@ -207,11 +212,13 @@ fn save_and_count(
 fn save(
     settings: &StorageSettings,
     tree: FrozenTree,
+    priority: Priority,
     memory: &MemoryGauge,
 ) -> Result<Option<SnapshotFile>, StorageError> {
     let dir = settings.layout.snap_dir();
     let saved = if has_room(settings, &tree) {
-        match write(settings, tree, memory) {
+        let written = background::run("snapshot", priority, || write(settings, tree, memory));
+        match written.unwrap_or_else(|e| Err(NoThread(e))) {
             Ok(saved) => saved,
             Err(no_thread) => {
                 log::error!("Snapshot skipped: {no_thread}. The transaction log has all data");
@@ -338,6 +345,7 @@ mod tests {
             let saved = save_and_count(
                 &settings(&mem),
                 tree.freeze(),
+                Priority::Low,
                 &metrics,
                 &MemoryGauge::new(MemoryLimit::NONE),
             );

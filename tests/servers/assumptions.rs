@@ -52,18 +52,18 @@ impl Server {
         fs::write(self.dir.join(format!("fail.{call}")), "").unwrap();
     }
 
-    fn calls(&self) -> String {
+    pub fn calls(&self) -> String {
         fs::read_to_string(self.dir.join("calls")).unwrap_or_default()
     }
 
     #[track_caller]
-    fn wait_held(&self, call: &str) {
+    pub fn wait_held(&self, call: &str) {
         wait_until(call, || self.calls().contains(&format!("held {call}\n")));
     }
 }
 
 /// The log has a directory of its own, `logs`.
-fn standalone(name: &str, settings: &str) -> Server {
+pub fn standalone(name: &str, settings: &str) -> Server {
     let settings = format!("dataLogDir=./logs\n{settings}");
     Server::start_with(&[], name, &settings, |dir, command| preload(dir, command.current_dir(dir)))
         .serving()

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -88,4 +89,9 @@ ssize_t send(int fd, const void *bytes, size_t len, int flags) {
     ssize_t sent = REAL(send)(fd, bytes, len, flags);
     if (is_thread("keepalive")) trace("done", "send.keepalive");
     return sent;
+}
+
+int setpriority(__priority_which_t which, id_t who, int nice) {
+    if (is_thread("snapshot-link")) trace("done", "setpriority.snapshot-link");
+    return REAL(setpriority)(which, who, nice);
 }
