@@ -162,11 +162,14 @@ impl HealthSnapshot {
         if !lacks_role {
             context.history().syncs = SyncAttempts::default();
         }
+        let now = || context.status.now();
         let sync = node
             .filter(|_| lacks_role)
             .and_then(|_| context.status.query(Replica::sync_report)?)
-            .map(|(link, silence_ms)| context.history().syncs.judge(link, silence_ms));
+            .map(|(link, silence_ms)| context.history().syncs.judge(link, silence_ms, now()));
         let is_leaderless = lacks_role && sync != Some(SyncProgress::Advancing);
+        let roleless_ms = context.status.uptime_ms();
+        let leaderless_ms = context.history().syncs.leaderless_ms(roleless_ms, now());
         let explanation = |ask: fn(&Replica) -> Option<String>| {
             node.filter(|_| is_leaderless).and_then(|_| context.status.inspect(ask)?)
         };
@@ -179,7 +182,7 @@ impl HealthSnapshot {
             (history.refusals().clone(), history.slow_syncs(), history.certificates.clone())
         };
         Self {
-            leaderless_ms: if is_leaderless { context.status.uptime_ms() } else { 0 },
+            leaderless_ms: if is_leaderless { leaderless_ms } else { 0 },
             sync,
             waits_for_disk: disk_calls::blocks_requests(),
             voters: membership.iter().flat_map(|members| members.participants()).count(),
