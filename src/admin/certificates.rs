@@ -12,15 +12,22 @@ use crate::tls::member::Certificate;
 pub(super) fn refresh(context: &AdminContext) {
     let (mut certificates, mut problems) = (Vec::new(), BTreeSet::new());
     for endpoint in tls::in_use() {
-        certificates.extend(endpoint.certificate);
+        certificates.extend(endpoint.certificates);
         problems.extend(endpoint.problem);
     }
     // Ports that share a keystore differ while one of them holds back a replacement.
-    certificates.sort_by_key(|it| (it.setting.clone(), it.ends));
-    certificates.dedup_by_key(|it| it.setting.clone());
+    let identity = |it: &Certificate| (it.setting.clone(), it.valid.1, it.name.clone());
+    certificates.sort_by_key(|it| (identity(it), !it.is_required));
+    certificates.dedup_by_key(|it| identity(it));
     let mut history = context.history();
     history.certificates = certificates;
     history.failed_renewal = problems.into_iter().reduce(|all, next| format!("{all}. {next}"));
+}
+
+/// When each keystore's chain expires. [`refresh`] has sorted the `certificates`.
+pub(super) fn expiries(certificates: &[Certificate]) -> impl Iterator<Item = (&str, i64)> {
+    let chains = certificates.chunk_by(|a, b| a.setting == b.setting);
+    chains.map(|chain| (chain[0].setting.as_str(), chain[0].valid.1))
 }
 
 /// Whether a certificate with which clients or peers connect has expired at `now`, in seconds since
@@ -32,7 +39,7 @@ pub(super) fn blocks_connections(
 ) -> bool {
     let config = &context.config;
     let serves_tls = context.client_addresses().tls.is_some() || config.client_port_unification;
-    let mut expired = certificates.iter().filter(|own| own.ends < now);
+    let mut expired = certificates.iter().filter(|own| own.is_required && own.has_expired(now));
     expired.any(|own| match TlsFamily::split(&own.setting) {
         Some((prefix, _)) if prefix == TlsFamily::Clients.prefix() => serves_tls,
         Some(_) => config.distributed && config.ssl_quorum,

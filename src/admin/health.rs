@@ -32,8 +32,6 @@ const MAX_FOLLOWER_LAG: i64 = 100_000;
 const MAX_SNAPSHOTS: usize = 20;
 /// The free disk space below which an alert is raised, regardless of the data size.
 const MIN_FREE_BYTES: u64 = 512 << 20;
-/// How many days before a certificate expires an alert is raised.
-const EXPIRY_WARNING_DAYS: i64 = 30;
 const DAY: Duration = Duration::from_secs(86_400);
 /// The limits at which a server rejects every new client, however well it behaves.
 const CAPACITY_LIMITS: [&str; 2] = ["maxCnxns", "ulimit"];
@@ -317,17 +315,9 @@ impl HealthSnapshot {
     }
 
     fn expiring_certificates(&self) -> Option<String> {
-        let expiring =
-            self.certificates.iter().filter_map(|Certificate { setting, name, ends }| {
-                let days = (ends - self.now).div_euclid(DAY.as_secs() as i64);
-                let when = match days {
-                    ..0 => "has expired".to_owned(),
-                    0 => "expires within 24 hours".to_owned(),
-                    1 => "expires in 1 day".to_owned(),
-                    _ => format!("expires in {days} days"),
-                };
-                (days < EXPIRY_WARNING_DAYS).then(|| format!("{name} in {setting} {when}"))
-            });
+        let expiring = self.certificates.iter().filter_map(|it| {
+            Some(format!("{} in {} {}", it.name, it.setting, it.expiry_warning(self.now)?))
+        });
         let expiring = expiring.collect::<Vec<_>>().join("; ");
         let action = "Replace the keystore file; new connections use it without a restart";
         (!expiring.is_empty()).then(|| format!("Certificate expiry: {expiring}. {action}"))
@@ -626,7 +616,8 @@ mod tests {
 
     fn certificate(days: i64) -> Vec<Certificate> {
         let (setting, name) = ("ssl.keyStore.location".to_owned(), "CN=zk1".to_owned());
-        vec![Certificate { setting, name, ends: days * 86_400 + 5 }]
+        let valid = (-365 * 86_400, days * 86_400 + 5);
+        vec![Certificate { setting, name, valid, is_required: true }]
     }
 
     fn healthy() -> HealthSnapshot {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::backup_status::BackupStatus;
+use super::certificates;
 use super::facts::{AdminContext, Quota, State};
 use super::health::HealthSnapshot;
 use super::http::{Body, Handler, Request, Response};
@@ -103,7 +104,7 @@ impl Metrics {
         text.single("ironkeeper_unplanned_start_time_seconds", "gauge", &Value::Real(unplanned));
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
         text.memory(&MemoryUse::of(&self.context, state.node.is_some()));
-        let expiries = health.certificates.iter().map(|c| (c.setting.as_str(), c.ends));
+        let expiries = certificates::expiries(&health.certificates);
         text.by_key("certificate_end_timestamp_seconds", "gauge", expiries);
         let unreachable =
             sums(health.unreachable.iter().map(|(_, reason)| (reason_label(reason), 1)));

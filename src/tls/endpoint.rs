@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -17,11 +17,11 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
-use super::host::is_for;
+use super::host::{is_for, label};
 use super::key_limit;
 use super::member::OwnNames;
 use super::p521::Secp521r1;
-use super::reload::{Build, Reloadable};
+use super::reload::{Build, Problem, Reloadable};
 use super::revocation::Revocation;
 use super::self_check::{Peers, SelfCheck};
 use super::session::{Session, describe};
@@ -33,8 +33,6 @@ use crate::base::whitespace::JavaTrim;
 use crate::config::{ClientAuth, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// The expiry warning starts this many days before the server's certificate expires.
-const EXPIRY_WARNING_DAYS: i64 = 30;
 const KEYSTORE: Option<&str> = Some("keyStore");
 
 /// The part of a server that is rebuilt when its keystore or truststore changes.
@@ -175,7 +173,7 @@ impl Server {
     /// seconds since 1970.
     pub fn own_certificate(settings: &TlsSettings) -> Option<(String, i64)> {
         let settings = TlsSettings { client_auth: ClientAuth::None, ..settings.clone() };
-        let Stores { keys, trust } = Stores::load(&settings, Usage::Server).ok()?;
+        let Stores { keys, trust, .. } = Stores::load(&settings, Usage::Server).ok()?;
         let read = Certificate::read(keys.preferred(Usage::Server, &trust)?.cert.first()?)?;
         Some((read.name().unwrap_or_default(), read.valid.1))
     }
@@ -284,7 +282,8 @@ pub(crate) fn member_endpoints(
 
 /// Why peers would reject a certificate of [`member_endpoints`]. This may block on DNS.
 pub(crate) fn member_warning(server: &Server, client: &Client) -> Option<String> {
-    Some(server.context.rejection().or_else(|| client.config.rejection())?.to_string())
+    let problems = [server.context.rejection(), client.config.rejection()].into_iter().flatten();
+    Some(problems.min_by_key(Problem::is_doubt)?.to_string())
 }
 
 /// The key exchange groups and the configured cipher suites.
@@ -323,26 +322,22 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
 
 /// Warns if this server's certificate expires soon, or a truststore entry has expired.
 fn warn_about_expiry(settings: &TlsSettings, stores: &Stores, side: Usage) {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let days_left = |certificate: Certificate<'_>| {
-        let days = (certificate.valid.1 - now.as_secs() as i64).div_euclid(DAY.as_secs() as i64);
-        (certificate.name().unwrap_or_default(), days)
-    };
-    let own = stores.first_to_expire(side).map(days_left);
-    let own = own.filter(|(_, days)| *days < EXPIRY_WARNING_DAYS);
-    if let (Some((name, days)), Some(store)) = (own, &settings.key_store) {
-        let (condition, detail) = match days {
-            ..0 => ("has expired", String::new()),
-            days => ("expires soon", format!(" expires in {days} days")),
+    let now = UnixTime::now().as_secs() as i64;
+    for own in settings.key_store.iter().flat_map(|store| stores.expiring(side, &store.setting)) {
+        let Some(when) = own.expiry_warning(now) else { continue };
+        let (condition, detail) = match own.has_expired(now) {
+            true => ("has expired", String::new()),
+            false => ("expires soon", format!(" {when}")),
         };
         log::warn!(
-            "Certificate {condition}: {name}{detail} ({}). Replace the keystore; new connections \
-             use it without a restart",
-            store.setting
+            "Certificate {condition}: {}{detail} ({}). Replace the keystore; new connections use \
+             it without a restart",
+            own.name,
+            own.setting
         );
     }
-    if let Some(store) = &settings.trust_store {
-        for (name, _) in stores.trust.entries().map(days_left).filter(|(_, days)| *days < 0) {
+    if let Some(store) = settings.trust_store.as_ref().filter(|_| stores.verifies_peers) {
+        for name in stores.trust.entries().filter(|it| it.valid.1 < now).map(|it| label(&it)) {
             log::warn!(
                 "Expired certificate in the truststore: {name} ({}). It is still trusted; remove \
                  it to stop trusting it",

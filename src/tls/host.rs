@@ -7,6 +7,7 @@ use super::name;
 
 /// Types of `GeneralName`.
 const DNS: u8 = 2;
+const URI: u8 = 6;
 const IP: u8 = 7;
 
 /// Whether the certificate is valid for `host`, a hostname or an IP address. The common name is
@@ -26,6 +27,31 @@ pub fn is_for(certificate: &Certificate<'_>, host: &str) -> bool {
         (DNS, None) => std::str::from_utf8(value).is_ok_and(|name| matches_pattern(name, host)),
         _ => false,
     })
+}
+
+/// The hostnames, patterns and IP addresses that [`is_for`] compares.
+pub(super) fn hosts(certificate: &Certificate<'_>) -> Vec<String> {
+    let text = |(kind, value): (u8, &[u8])| match kind {
+        DNS => Some(value.escape_ascii().to_string()),
+        IP => {
+            let v4 = <[u8; 4]>::try_from(value).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(value).map(IpAddr::from));
+            Some(address.ok()?.to_string())
+        }
+        _ => None,
+    };
+    let hosts = Vec::from_iter(certificate.alternative_names().into_iter().filter_map(text));
+    if hosts.is_empty() { Vec::from_iter(name::common_name(certificate.subject)) } else { hosts }
+}
+
+/// A certificate's name for messages: its subject or, if that is empty, an alternative name.
+pub(super) fn label(certificate: &Certificate<'_>) -> String {
+    let uri = || certificate.alternative_names().into_iter().find(|(kind, _)| *kind == URI);
+    let subject = certificate.name().filter(|name| !name.is_empty());
+    subject
+        .or_else(|| hosts(certificate).into_iter().next())
+        .or_else(|| Some(uri()?.1.escape_ascii().to_string()))
+        .unwrap_or_default()
 }
 
 /// Ignores case. One `*` matches any characters but dots, and never matches an IP address.

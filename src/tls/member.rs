@@ -2,28 +2,82 @@
 
 use std::fmt;
 
-/// The names and addresses for which peers accept this member's certificate. Each method returns
-/// whether one of them `matches`, and waits only briefly for DNS, because handshakes wait too.
+/// The longest time for which a certificate's expiry is announced.
+const EXPIRY_WARNING_DAYS: i64 = 30;
+const DAY_SECONDS: i64 = 86_400;
+
+/// The names and addresses for which peers accept this member's certificate. The `as_` methods
+/// return whether one `matches`, and wait only briefly for DNS, because handshakes wait too.
 pub(crate) trait OwnNames: fmt::Debug + Send + Sync {
     fn as_server(&self, matches: &dyn Fn(&str) -> bool) -> bool;
     fn as_client(&self, matches: &dyn Fn(&str) -> bool) -> bool;
+    /// Whether peers with other server lines, as behind NAT, could know this member as `host`.
+    fn may_include(&self, host: &str) -> bool;
+    fn has_peers(&self) -> bool;
 }
 
-/// A certificate that this server presents to clients or peers.
+/// A certificate in a chain that this server presents to clients or peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
     /// The setting that names its keystore.
     pub setting: String,
-    /// The subject name.
+    /// Its name for messages.
     pub name: String,
-    /// When it expires, in seconds since the Unix epoch.
-    pub ends: i64,
+    /// When it becomes valid and when it expires, in seconds since the Unix epoch.
+    pub valid: (i64, i64),
+    /// Whether the chain is known to expire with it. Otherwise it is a CA that clients may trust,
+    /// and then its dates do not matter.
+    pub is_required: bool,
+}
+
+impl Certificate {
+    pub fn has_expired(&self, now: i64) -> bool {
+        self.valid.1 < now
+    }
+
+    /// When it expires, as the end of a sentence, if its renewal is overdue. Automatic renewal
+    /// usually begins when a third of the lifetime is left, so a quarter gives it time to finish.
+    pub fn expiry_warning(&self, now: i64) -> Option<String> {
+        let (begins, ends) = self.valid;
+        let period = ((ends - begins) / 4).clamp(0, EXPIRY_WARNING_DAYS * DAY_SECONDS);
+        (ends - now < period).then(|| match (ends - now).div_euclid(DAY_SECONDS) {
+            ..0 => "has expired".to_owned(),
+            0 => "expires within 24 hours".to_owned(),
+            1 => "expires in 1 day".to_owned(),
+            days => format!("expires in {days} days"),
+        })
+    }
 }
 
 /// The state of one endpoint.
 pub(crate) struct InUse {
-    /// The certificate of its chain that expires first.
-    pub certificate: Option<Certificate>,
+    /// The certificates of its chain whose expiry matters.
+    pub certificates: Vec<Certificate>,
     /// What is wrong with its files, and the remedy.
     pub problem: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_starts_at_30_days_or_a_quarter_of_the_lifetime() {
+        const HOUR: i64 = 3_600;
+        for (days, hours_left, expected) in [
+            (365, 720, None),
+            (365, 719, Some("expires in 29 days")),
+            (90, 540, None),
+            (90, 539, Some("expires in 22 days")),
+            (1, 6, None),
+            (1, 5, Some("expires within 24 hours")),
+            (1, -1, Some("has expired")),
+            (-1, -1, Some("has expired")),
+        ] {
+            let (setting, name, valid) = (String::new(), String::new(), (-days * DAY_SECONDS, 0));
+            let certificate = Certificate { setting, name, valid, is_required: true };
+            let warning = certificate.expiry_warning(-hours_left * HOUR);
+            assert_eq!(warning.as_deref(), expected, "{days} {hours_left}");
+        }
+    }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
 use super::extensions::Usage;
-use super::member::{Certificate, InUse};
+use super::member::InUse;
 use super::self_check::{Acceptance, Objection, SelfCheck};
 use super::stores::Stores;
 use crate::config::{Password, TlsSettings};
@@ -40,9 +40,12 @@ struct State<T> {
     last_check: Instant,
     problem: Option<Problem>,
     self_check: Option<SelfCheck>,
-    /// Whether the self-check has ever passed; `None` until it has run. If it never has, the peers'
-    /// settings differ from this server's, and a failure means nothing.
+    /// Whether a chain has ever passed the self-check; `None` until it has run. If none has, the
+    /// peers' settings differ from this server's, and a failure means nothing.
     has_passed: Option<bool>,
+    /// The hosts of the last certificate that passed. Behind NAT, peers verify one of them that the
+    /// server lines do not show.
+    hosts: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -64,6 +67,12 @@ pub(super) enum Problem {
     Rejected(String, Objection),
     /// The current files are in use, and only the peers can tell whether they work. No alert.
     Unverified(String, Objection),
+}
+
+impl Problem {
+    pub fn is_doubt(&self) -> bool {
+        matches!(self, Self::Unverified(..))
+    }
 }
 
 impl fmt::Display for Problem {
@@ -113,6 +122,7 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
             problem: None,
             self_check,
             has_passed: None,
+            hosts: Vec::new(),
         }))))
     }
 
@@ -148,14 +158,14 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
         }
     }
 
-    /// Why peers would reject the certificate in use, unless they may have pinned it.
+    /// Why peers would or might reject the certificate in use, unless they may have pinned it.
     pub fn rejection(&self) -> Option<Problem> {
         let state = lock(&self.0);
         let check = state.self_check.as_ref()?;
         match check.verify(&state.stores.keys, &check.truststores().ok()?).err()? {
-            Objection::NotPinned(_) => None,
-            why @ Objection::OtherCa(_) => Some(Problem::Unverified(state.keystore_setting(), why)),
-            why => Some(Problem::Rejected(state.keystore_setting(), why)),
+            Objection::NotPinned(_) if check.has_peers() => None,
+            why @ Objection::Chain(_) => Some(Problem::Rejected(state.keystore_setting(), why)),
+            why => Some(Problem::Unverified(state.keystore_setting(), why)),
         }
     }
 }
@@ -171,7 +181,7 @@ impl<T> State<T> {
             let was_written = old.iter().map(content).ne(self.files.iter().map(content));
             self.problem =
                 self.reload(was_written).unwrap_or_else(|why| Some(Problem::Unusable(why)));
-            if let Some(doubt) = self.problem.take_if(|it| matches!(it, Problem::Unverified(..))) {
+            if let Some(doubt) = self.problem.take_if(|it| it.is_doubt()) {
                 log::warn!("{doubt}");
             }
             match self.problem.as_ref().map(Problem::to_string) {
@@ -206,15 +216,26 @@ impl<T> State<T> {
         let truststores = check.truststores()?;
         let Err(why) = check.verify(&new.keys, &truststores) else {
             self.has_passed = Some(true);
+            self.hosts = check.hosts(&new.keys, &truststores);
             return Ok(None);
         };
-        let old = check.verify(&self.stores.keys, &truststores).ok();
+        // The files may have changed before the first check.
+        if self.has_passed.is_none() && check.verify(&self.stores.keys, &truststores).is_ok() {
+            self.hosts = check.hosts(&self.stores.keys, &truststores);
+        }
+        let old = check.verify_chains(&self.stores.keys, &truststores).ok();
         let has_passed = old.is_some() || self.has_passed == Some(true);
         self.has_passed = Some(has_passed);
+        let is_conclusive = match why {
+            Objection::Chain(_) => true,
+            Objection::OtherCa(_) | Objection::NotPinned(_) => check.shares_trust(),
+            // No certificate has ever matched, so the server lines say nothing about the peers.
+            Objection::Host(_) if self.hosts.is_empty() => return Ok(None),
+            Objection::Host(_) if check.keeps_host(&new.keys, &truststores, &self.hosts) => false,
+            Objection::Host(_) => true,
+        };
         Ok(match old {
-            _ if !check.is_conclusive(&why) => {
-                Some(Problem::Unverified(self.keystore_setting(), why))
-            }
+            _ if !is_conclusive => Some(Problem::Unverified(self.keystore_setting(), why)),
             Some(Acceptance::IssuedByCa) => Some(Problem::HeldBack(self.keystore_setting(), why)),
             // The peers may have replaced a pinned certificate already.
             Some(Acceptance::Pinned) | None => {
@@ -240,13 +261,9 @@ impl<T: Send> Monitored for Mutex<State<T>> {
         // Not every cure changes a file: the process may have lacked file descriptors.
         let has_problem = state.problem.is_some();
         state.refresh(is_unchecked || has_problem);
-        let first = state.label.clone().zip(state.stores.first_to_expire(state.side));
+        let chain = |setting: &String| state.stores.expiring(state.side, setting);
         InUse {
-            certificate: first.map(|(setting, first)| Certificate {
-                setting,
-                name: first.name().unwrap_or_default(),
-                ends: first.valid.1,
-            }),
+            certificates: state.label.iter().flat_map(chain).collect(),
             problem: state.problem.as_ref().map(Problem::to_string),
         }
     }

@@ -9,6 +9,7 @@ use super::certificate::Certificate;
 use super::crl::Crl;
 use super::der::SEQUENCE;
 use super::download;
+use super::host::label;
 use super::ocsp::Subject;
 use super::pem::{self, Block};
 use super::signatures::Signatures;
@@ -77,7 +78,7 @@ impl Revocation {
         let ocsp = responder.into_iter().map(|url| (url, self.check_ocsp(url, query)));
         let crls =
             query.certificate.lists().into_iter().map(|url| (url, self.check_crl(url, query)));
-        let (name, mut errors) = (query.certificate.name().unwrap_or_default(), Vec::new());
+        let (name, mut errors) = (label(&query.certificate), Vec::new());
         for (url, is_revoked) in ocsp.chain(crls) {
             match is_revoked {
                 Ok(false) => return Ok(()),

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
-use super::host::is_for;
+use super::host::{hosts, is_for, label};
 use super::key_manager::KeyManager;
 use super::member::OwnNames;
 use super::stores::{self, Stores};
@@ -63,7 +63,7 @@ pub(super) enum Objection {
     OtherCa(Rejection),
     /// No CA is involved, so the truststore may list only the other members.
     NotPinned(Rejection),
-    /// The string is the subject.
+    /// The string names the certificate. Peers may know this server by another host.
     Host(String),
 }
 
@@ -87,7 +87,11 @@ impl fmt::Display for Objection {
             ),
             Self::NotPinned(why) => write!(f, "{why}. Add it to every member's truststore"),
             Self::Host(name) => {
-                write!(f, "'{name}' does not match this server's host. Reissue it, or check DNS")
+                write!(
+                    f,
+                    "'{name}' does not match this server's host. Unless its peers know it \
+                 by another address, reissue the certificate, or check DNS"
+                )
             }
         }
     }
@@ -112,10 +116,13 @@ impl SelfCheck {
         Self { usages, names: Arc::clone(names), peers: Arc::clone(peers) }
     }
 
-    /// Whether the peers must be expected to share the objection. Unless all members use the same
-    /// truststore entry, none needs to list its own.
-    pub fn is_conclusive(&self, why: &Objection) -> bool {
-        matches!(why, Objection::Chain(_) | Objection::Host(_)) || self.peers.lock().is_empty()
+    /// Whether all members use the same truststore entry. Otherwise none needs to list its own.
+    pub fn shares_trust(&self) -> bool {
+        self.peers.lock().is_empty()
+    }
+
+    pub fn has_peers(&self) -> bool {
+        self.names.has_peers()
     }
 
     /// The settings whose truststores decide.
@@ -128,28 +135,68 @@ impl SelfCheck {
         self.usages.iter().map(|(usage, settings)| stores::trust(settings, *usage)).collect()
     }
 
+    /// Checks the hosts last, because any other objection is more certain.
+    pub fn verify(&self, keys: &KeyManager, truststores: &[TrustStore]) -> Result<(), Objection> {
+        self.verify_chains(keys, truststores)?;
+        for (usage, leaf) in self.host_checks(keys, truststores) {
+            let matches = &|host: &str| is_for(&leaf, host);
+            let has_host = match usage {
+                Usage::Server => self.names.as_server(matches),
+                Usage::Client => self.names.as_client(matches),
+            };
+            if !has_host {
+                return Err(Objection::Host(label(&leaf)));
+            }
+        }
+        Ok(())
+    }
+
     /// Does not check revocation, so that a renewal never depends on another service.
-    pub fn verify(
+    pub fn verify_chains(
         &self,
         keys: &KeyManager,
         truststores: &[TrustStore],
     ) -> Result<Acceptance, Objection> {
         let mut acceptance = Acceptance::IssuedByCa;
-        for ((usage, settings), trust) in self.usages.iter().zip(truststores) {
-            let path = validate(presented(keys, *usage, trust), *usage, trust)?;
-            let matches = &|host: &str| is_for(&path[0], host);
-            let has_host = match usage {
-                Usage::Server => !settings.checks_server_hosts || self.names.as_server(matches),
-                Usage::Client => !settings.checks_client_hosts || self.names.as_client(matches),
-            };
-            if !has_host {
-                return Err(Objection::Host(path[0].name().unwrap_or_default()));
-            }
-            if path.len() == 1 {
+        for ((usage, _), trust) in self.usages.iter().zip(truststores) {
+            if validate(presented(keys, *usage, trust), *usage, trust)?.len() == 1 {
                 acceptance = Acceptance::Pinned;
             }
         }
         Ok(acceptance)
+    }
+
+    /// The hosts of the certificates whose host peers verify.
+    pub fn hosts(&self, keys: &KeyManager, truststores: &[TrustStore]) -> Vec<String> {
+        self.host_checks(keys, truststores).flat_map(|(_, leaf)| hosts(&leaf)).collect()
+    }
+
+    /// Whether those certificates are valid for one of `hosts` that peers may be using.
+    pub fn keeps_host(
+        &self,
+        keys: &KeyManager,
+        truststores: &[TrustStore],
+        hosts: &[String],
+    ) -> bool {
+        self.host_checks(keys, truststores).all(|(_, leaf)| {
+            hosts.iter().any(|host| self.names.may_include(host) && is_for(&leaf, host))
+        })
+    }
+
+    /// Each usage for which peers verify the host, with its certificate.
+    fn host_checks<'a>(
+        &'a self,
+        keys: &'a KeyManager,
+        truststores: &'a [TrustStore],
+    ) -> impl Iterator<Item = (Usage, Certificate<'a>)> {
+        self.usages.iter().zip(truststores).filter_map(move |((usage, settings), trust)| {
+            let is_checked = match usage {
+                Usage::Server => settings.checks_server_hosts,
+                Usage::Client => settings.checks_client_hosts,
+            };
+            let leaf = Certificate::read(presented(keys, *usage, trust).first()?)?;
+            is_checked.then_some((*usage, leaf))
+        })
     }
 }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
+use super::host::label;
 use super::identity;
 use super::key_manager::KeyManager;
 use super::key_store::KeyStore;
+use super::member;
 use super::trust::TrustStore;
 use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 
@@ -16,8 +18,10 @@ use crate::config::{ClientAuth, Password, StoreSettings, TlsSettings};
 pub(super) struct Stores {
     /// Empty for a client without a keystore.
     pub keys: Arc<KeyManager>,
-    /// Empty for a server that asks for no certificates.
     pub trust: Arc<TrustStore>,
+    /// False for a server that asks for no certificates. Its truststore is optional, and only a
+    /// hint at which CAs its clients trust.
+    pub verifies_peers: bool,
 }
 
 impl Stores {
@@ -28,14 +32,18 @@ impl Stores {
             return Err(format!("no keystore is configured: set {prefix}keyStore.location"));
         }
         let (keys, trust) = match (side, settings.client_auth) {
-            (Usage::Server, ClientAuth::None) => (keys(settings)?, TrustStore::new(Vec::new())),
+            (Usage::Server, ClientAuth::None) => {
+                let trust = trust(settings, Usage::Client);
+                (keys(settings)?, trust.unwrap_or_else(|_| TrustStore::new(Vec::new())))
+            }
             (Usage::Server, _) => (keys(settings)?, trust(settings, Usage::Client)?),
             (Usage::Client, _) => {
                 let trust = trust(settings, Usage::Server)?;
                 (keys(settings)?, trust)
             }
         };
-        Ok(Self { keys: Arc::new(keys), trust: Arc::new(trust) })
+        let verifies_peers = side == Usage::Client || settings.client_auth != ClientAuth::None;
+        Ok(Self { keys: Arc::new(keys), trust: Arc::new(trust), verifies_peers })
     }
 
     pub fn has_certificates_of(&self, other: &Self) -> bool {
@@ -43,19 +51,26 @@ impl Stores {
         own.eq(others) && self.trust.entries().eq(other.trust.entries())
     }
 
-    /// The certificate of the presented chain that expires first. The dates of a root or a trusted
-    /// CA do not matter, nor those of anything above it. If the truststore does not show where the
-    /// peers' trust begins, only the direct issuer counts: a further CA may be a cross-signed root.
-    pub fn first_to_expire(&self, side: Usage) -> Option<Certificate<'_>> {
-        let chain = self.keys.preferred(side, &self.trust)?.cert.iter();
-        let mut chain = Vec::from_iter(chain.filter_map(|der| Certificate::read(der)));
+    /// The certificates of the presented chain whose expiry matters. The dates of a root or a
+    /// trusted CA do not, nor those of anything above it. If the truststore does not show where the
+    /// peers' trust begins, they may trust the direct issuer, and a further CA may be a
+    /// cross-signed root.
+    pub fn expiring(&self, side: Usage, setting: &str) -> Vec<member::Certificate> {
+        let chain = self.keys.preferred(side, &self.trust).into_iter().flat_map(|key| &key.cert);
+        let chain = Vec::from_iter(chain.filter_map(|der| Certificate::read(der)));
         let has_trusted_issuer =
             |it: &Certificate<'_>| self.trust.entries().any(|ca| ca.subject == it.issuer);
-        chain.truncate(chain.iter().position(has_trusted_issuer).unwrap_or(1) + 1);
-        let mut chain = chain.into_iter();
-        let leaf = chain.next()?;
-        let intermediates = chain.filter(|ca| ca.subject != ca.issuer);
-        [leaf].into_iter().chain(intermediates).min_by_key(|certificate| certificate.valid.1)
+        let last = chain.iter().position(has_trusted_issuer);
+        let max_depth = last.filter(|last| self.verifies_peers || *last == 0).unwrap_or(1);
+        let path = chain.iter().enumerate().take(max_depth + 1);
+        path.filter(|(depth, it)| *depth == 0 || it.subject != it.issuer)
+            .map(|(depth, it)| member::Certificate {
+                setting: setting.to_owned(),
+                name: label(it),
+                valid: it.valid,
+                is_required: depth == 0 || last.is_some(),
+            })
+            .collect()
     }
 }
 

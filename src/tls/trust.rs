@@ -7,6 +7,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
+use super::host::label;
 use super::libcrypto::{PathError, X509, validate_path};
 use super::name_constraints::{allow_common_name, has_constraints};
 use super::signatures::{self, SUPPORTED_KEYS};
@@ -14,7 +15,7 @@ use super::signatures::{self, SUPPORTED_KEYS};
 /// Java's `jdk.tls.maxCertificateChainLength`.
 const MAX_CHAIN_LENGTH: usize = 10;
 
-/// Why a chain is not trusted. The strings are subjects.
+/// Why a chain is not trusted. The strings name a certificate.
 #[derive(Debug)]
 pub(super) enum Rejection {
     Malformed,
@@ -81,21 +82,21 @@ impl TrustStore {
             return Err(Rejection::TooLong);
         }
         let certificate = Certificate::read(leaf).ok_or(Rejection::Malformed)?;
-        let name = certificate.name().ok_or(Rejection::Malformed)?;
+        certificate.name().ok_or(Rejection::Malformed)?;
         if !signatures::is_supported_key(&certificate) {
-            return Err(Rejection::UnsupportedKey(name));
+            return Err(Rejection::UnsupportedKey(label(&certificate)));
         }
         // A pinned certificate is trusted as it is, even if it has expired.
         if self.0.iter().any(|(der, _)| der == leaf) {
             return Ok(vec![certificate]);
         }
         if !certificate.permits(usage) {
-            return Err(Rejection::Usage(name, usage));
+            return Err(Rejection::Usage(label(&certificate), usage));
         }
         let chain = iter::once(leaf).chain(intermediates).map(|der| Entry::parse(der));
         let chain: Vec<Entry<'_>> = chain.collect::<Option<_>>().ok_or(Rejection::Malformed)?;
         // CAs often keep their name when they get a new key, so several anchors may fit.
-        let mut result = Err(Rejection::Path(name, PathError::UNKNOWN_ISSUER));
+        let mut result = Err(Rejection::Path(label(&certificate), PathError::UNKNOWN_ISSUER));
         for (der, anchor) in self.0.iter().filter_map(|(der, x509)| Some((der, x509.as_ref()?))) {
             if result.is_err() && chain.iter().any(|entry| entry.x509.names_issuer(anchor)) {
                 let fields = Certificate::read(der).ok_or(Rejection::Malformed);
@@ -150,18 +151,14 @@ fn path_to<'a>(
         // A key that the library cannot use shows as a bad signature.
         let mut all = chain.iter().map(|entry| &entry.fields).chain([&anchor_fields]);
         match all.find(|one| !signatures::is_supported_key(one)) {
-            Some(unsupported) => Rejection::UnsupportedKey(name(unsupported)),
-            None => Rejection::Path(name(&leaf.fields), error),
+            Some(unsupported) => Rejection::UnsupportedKey(label(unsupported)),
+            None => Rejection::Path(label(&leaf.fields), error),
         }
     })?;
     let entry_of = |x509: &X509| chain.iter().find(|entry| ptr::eq(&entry.x509, x509));
     let entries = iter::once(leaf).chain(used.into_iter().filter_map(entry_of));
     let path: Vec<_> = entries.map(|entry| entry.fields).chain([anchor_fields]).collect();
     check_java_rules(&path).map(|()| path)
-}
-
-fn name(certificate: &Certificate<'_>) -> String {
-    certificate.name().unwrap_or_default()
 }
 
 /// Checks the names, algorithms and extensions on a valid path.
@@ -173,21 +170,21 @@ fn check_java_rules(path: &[Certificate<'_>]) -> Result<(), Rejection> {
         let is_self_issued_ca = depth > 0 && certificate.subject == certificate.issuer;
         let mut intermediates = path[depth + 1..path.len() - 1].iter();
         if !is_self_issued_ca && !intermediates.all(|ca| allow_common_name(ca, certificate)) {
-            return Err(Rejection::Path(name(certificate), PathError::NAME_NOT_PERMITTED));
+            return Err(Rejection::Path(label(certificate), PathError::NAME_NOT_PERMITTED));
         }
         // The library ignores the constraint of a self-issued CA (RFC 5280, section 6.1.4, step m).
         let cas_below = path[..depth].iter().skip(1).filter(|ca| ca.subject != ca.issuer).count();
         if certificate.max_path_length().is_some_and(|max| cas_below > max as usize) {
-            return Err(Rejection::Path(name(certificate), PathError::TOO_LONG));
+            return Err(Rejection::Path(label(certificate), PathError::TOO_LONG));
         }
         if !signatures::is_supported_key(issuer) {
-            return Err(Rejection::UnsupportedKey(name(issuer)));
+            return Err(Rejection::UnsupportedKey(label(issuer)));
         }
         if !signatures::is_strong(&certificate.signed) {
-            return Err(Rejection::WeakSignature(name(certificate)));
+            return Err(Rejection::WeakSignature(label(certificate)));
         }
         if certificate.has_unsupported_critical_extension() {
-            return Err(Rejection::CriticalExtension(name(certificate)));
+            return Err(Rejection::CriticalExtension(label(certificate)));
         }
     }
     Ok(())

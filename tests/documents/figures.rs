@@ -80,7 +80,7 @@ admin/commands/usage.rs MAX_WALKS: at most {} such commands
 admin/health.rs MAX_FOLLOWER_LAG: more than {} transactions behind
 admin/health.rs MAX_SNAPSHOTS: more than {} snapshots
 admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
-admin/health.rs EXPIRY_WARNING_DAYS: within {} days
+tls/member.rs EXPIRY_WARNING_DAYS: within {} days
 admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
 admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes
 server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
@@ -111,7 +111,7 @@ base/memory_limit.rs RESERVED MB: after {} MB for the program
 admin/health.rs MIN_FREE_BYTES MB: less than {} MB is free
 
 ../guide/secure
-admin/health.rs EXPIRY_WARNING_DAYS: fires {} days before
+tls/member.rs EXPIRY_WARNING_DAYS: fires {} days before
 
 troubleshooting
 server/exit.rs UNEXPECTED_ERROR: | {} | Unexpected error

@@ -33,16 +33,18 @@ END
 }
 
 renew() {
-  local key
+  local key problem
   # The kubelet replaces a secret by switching a link, so the link is resolved only once.
   key=$(realpath "$secret/tls.key") || return
   install -D -m 600 -t "$candidate" "${key%/*}"/{tls.key,tls.crt,ca.crt} || return
-  if ! cmp -s {"$candidate","$copy"}/ca.crt; then
-    echo "ca.crt has changed. Follow 'Replace a CA' in the manual's page on Kubernetes"
+  awk 1 "$candidate"/tls.{key,crt} > "$candidate/keystore.pem" || return
+  if ! problem=$(check_candidate); then
+    # A changed ca.crt is no fault in itself: the CA may have been renewed with the same key.
+    cmp -s {"$candidate","$copy"}/ca.crt ||
+      echo "ca.crt has changed. Follow 'Replace a CA' in the manual's page on Kubernetes"
+    echo "$problem"
     return 1
   fi
-  awk 1 "$candidate"/tls.{key,crt} > "$candidate/keystore.pem" || return
-  check_candidate || return
   mv "$candidate/keystore.pem" "$copy.pem" && mv "$candidate"/tls.{key,crt} "$copy"
 }
 

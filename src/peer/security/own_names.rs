@@ -61,4 +61,34 @@ impl OwnNames for ListedNames {
         let names_a_member = self.lock().iter().any(|(_, address)| matches(&address.host));
         names_a_member || self.has_own(matches, self.reverse_lookup == Some(true))
     }
+
+    fn may_include(&self, host: &str) -> bool {
+        let is_local_peer =
+            |(id, at): &(i64, Address)| Some(*id) != self.own_id && is_loopback(&at.host);
+        !is_loopback(host) || self.lock().iter().any(is_local_peer)
+    }
+
+    fn has_peers(&self) -> bool {
+        self.lock().iter().any(|(id, _)| Some(*id) != self.own_id)
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_peers_on_the_same_host_can_know_a_member_by_a_loopback_name() {
+        for (peer, expected) in [("zoo2", false), ("127.0.0.2", true)] {
+            let members = vec![(1, Address::new("localhost", 1)), (2, Address::new(peer, 1))];
+            let names =
+                ListedNames { own_id: Some(1), reverse_lookup: None, members: members.into() };
+            assert!(names.may_include("public.example"));
+            assert_eq!(["localhost", "::1"].map(|host| names.may_include(host)), [expected; 2]);
+        }
+    }
 }

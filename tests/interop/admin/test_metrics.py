@@ -13,6 +13,7 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.admin_server import SUPER, wait_for_http
+from harness.aged_certificates import issue_aged
 from harness.client_tls import settings
 from harness.ensembles import CONFIG, SLOW_DETECTION
 from harness.metrics import GOLDEN, java_metrics, parse_metrics, scrape, with_metrics
@@ -161,7 +162,7 @@ def test_a_certificate_that_expires_soon(lab, kind, authority):
     if kind != zk.OURS:
         pytest.skip("Java does not check this")
     file = authority / "expires-soon.pem"
-    file.write_text("".join(part.read_text() for part in authority.issue("ending", days=12)))
+    file.write_text("".join(part.read_text() for part in issue_aged(authority, "ending", 12)))
     files = {"ssl.keyStore.location": file, "ssl.trustStore.location": authority.pem}
     lines = {"secureClientPort": zk.free_port(), "secureClientPortAddress": "127.0.0.1"} | files
     server = with_metrics(lab.server(kind, zk.with_http(lines))).start()

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness import zk
-from harness.certificates import CertificateAuthority
+from harness.certificates import CertificateAuthority, run
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 SCRIPT = zk.REPO / "conf/kubernetes/scripts/renew-certificate.sh"
@@ -63,11 +63,32 @@ def test_a_renewed_certificate_replaces_the_keystore(authority):
     assert (authority / "copy.pem").read_text() == "".join(contents(secret)[:2])
 
 
+def test_a_ca_may_be_renewed_with_the_same_key(authority):
+    secret, copy = issue(authority, "secret"), issue(authority, "copy")
+    key = ("-key", authority / "ca.key")
+    run("openssl", "x509", "-in", authority.pem, *key, "-days", 90, "-out", secret / "ca.crt")
+    assert contents(secret)[2] != contents(copy)[2]
+    assert renew(secret, copy) == f"Certificate renewed from {secret}\n"
+    assert contents(copy)[:2] == contents(secret)[:2]
+
+
+def test_a_self_signed_certificate_is_not_used(authority):
+    secret = issue(authority, "secret")
+    names = ("-subj", "/CN=localhost", "-addext", NAMES)
+    run("openssl", "req", "-x509", "-key", secret / "tls.key", *names, "-out", secret / "tls.crt")
+    shutil.copy(secret / "tls.crt", secret / "ca.crt")
+    assert_rejected(authority, secret, "Replace a CA")
+
+
 @pytest.mark.parametrize(
-    "extensions", ["subjectAltName=DNS:other", f"{NAMES}\nextendedKeyUsage=serverAuth"]
+    "extensions, reason",
+    [
+        ("subjectAltName=DNS:other", "does not match this server's host"),
+        (f"{NAMES}\nextendedKeyUsage=serverAuth", "Peers would reject"),
+    ],
 )
-def test_a_certificate_needs_the_pods_name_and_both_usages(authority, extensions):
-    assert_rejected(authority, issue(authority, "secret", extensions), "Peers would reject")
+def test_a_certificate_needs_the_pods_name_and_both_usages(authority, extensions, reason):
+    assert_rejected(authority, issue(authority, "secret", extensions), reason)
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from harness import zk
+from harness.aged_certificates import issue_aged
 
 ROLES = ["follower", "follower", "leader", "observer"]
 
@@ -194,8 +195,9 @@ def test_check_of_a_java_server_before_it_moves(lab):
 
 def test_check_says_which_certificates_end(lab, authority, tmp_path):
     files = {}
-    for days in (3, 300):
-        key, certificate = authority.issue(f"for-{days}-days", days=days)
+    # A timely renewal of a certificate for 90 days has just begun at 29.
+    for days in (3, 29):
+        key, certificate = issue_aged(authority, f"for-{days}-days", days, lifetime=90)
         files[days] = tmp_path / f"{days}.pem"
         files[days].write_text(key.read_text() + certificate.read_text())
     server = lab.server(zk.OURS, {"secureClientPort": zk.free_port()})
@@ -204,6 +206,7 @@ def test_check_says_which_certificates_end(lab, authority, tmp_path):
         server.config["ssl.keyStore.location"] = file
         said = script(server, "check")
         assert ("Certificate expires soon: CN=for-3-days expires in " in said) == (days == 3), said
+        assert said.count("Certificate expires soon") == (days == 3), said
         assert said.endswith("The server would start.\n")
 
 

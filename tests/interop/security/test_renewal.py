@@ -9,6 +9,7 @@ from ipaddress import ip_address
 import pytest
 
 from harness import zk
+from harness.aged_certificates import issue_aged
 from harness.certificates import CertificateAuthority
 from harness.ensembles import put, synced, wait_leader_among
 from harness.metrics import samples, with_metrics
@@ -190,6 +191,34 @@ def test_a_ca_that_clients_may_not_need_has_no_expiry(lab, ca):
     assert days_left(server.start()) == {"ssl.keyStore.location": 30}
 
 
+@pytest.mark.parametrize(
+    ("trusted", "expected"),
+    [("issuer", set()), ("root", {"expires", "expired"}), ("unknown", {"expires"})],
+)
+def test_an_expired_issuer_is_critical_only_if_clients_need_it(lab, ca, trusted, expected):
+    issuing = intermediate(ca, days=-1)
+    file = install(lab.directory / "keys.pem", keystore(issuing, "leaf"), issuing.pem)
+    server = standalone(lab, issuing if trusted == "issuer" else ca, file)[0]
+    server.config["ssl.clientAuth"] = "none"
+    if trusted == "unknown":
+        del server.config["ssl.trustStore.location"]
+    days_left(server.start())
+    found = {it.removeprefix("certificate_") for it in alerts(server) if "certificate" in it}
+    assert found == expected
+
+
+@pytest.mark.parametrize(("days", "is_due"), [(1, True), (3, False)])
+def test_each_certificate_of_a_chain_is_judged_by_its_own_lifetime(lab, ca, days, is_due):
+    files = issue_aged(ca, "issuing", 20.5, extensions="basicConstraints=CA:TRUE")
+    issuing = CertificateAuthority(ca / "issuing", files)
+    names = "subjectAltName=critical,DNS:zoo1"
+    leaf = issue_aged(issuing, "leaf", days + 0.5, lifetime=10, subject="/", extensions=names)
+    server = standalone(lab, ca, install(lab.directory / "keys.pem", *leaf, issuing.pem))[0]
+    report = check(server)
+    assert "expires soon: CN=issuing expires in 20 days" in report
+    assert ("expires soon: zoo1 " in report) == is_due
+
+
 FAULTS = {
     "no-clientAuth": (lambda ca: keystore(ca, "bad", SERVER_ONLY), "does not permit"),
     "no-serverAuth": (lambda ca: keystore(ca, "bad", CLIENT_ONLY), "does not permit"),
@@ -211,7 +240,8 @@ def test_a_certificate_that_peers_would_reject_is_held_back(lab, ca, long, fault
     for server in cluster.servers:
         wait_kept(server, election_port(server), old, HELD_BACK)
     report = check(cluster[1])
-    assert REJECTED in report and cause in report
+    # Without the old certificate, `check` cannot rule out that peers use another address.
+    assert (UNVERIFIED if fault == "other-host" else REJECTED) in report and cause in report
     if long:
         zk.wait_for("the alert", lambda: ALERT in alerts(cluster[1]), every=1)
         assert cause in cluster.run("member", "list", code=None).stdout
@@ -235,6 +265,28 @@ def test_a_certificate_needs_only_what_peers_verify(lab, ca, extensions, config)
         wait_presented(election_port(server), server.config[KEYS])
     assert REJECTED not in check(cluster[1])
     assert_survives_an_election(cluster)
+
+
+def test_a_renewal_behind_nat_needs_only_a_name_of_the_old_certificate(lab, ca):
+    """Peers know the server as public.example. No peer has to run for it to check its files."""
+    public = "subjectAltName=DNS:public.example"
+    file = install(lab.directory / "keys.pem", keystore(ca, "old", f"{public},IP:127.0.0.1"))
+    config = TLS_ONLY | {"fips-mode": "false", KEYS: file, TRUST: ca.pem}
+    server = Cluster(lab, config=config)[1].start(wait=False)
+    port, new = election_port(server), keystore(ca, "new", public)
+    zk.wait_for("the election port", lambda: zk.is_listening(port))
+    install(file, new)
+    wait_presented(port, new)
+    report = check(server)
+    assert UNVERIFIED in report and "would reject" not in report + server.log.read_text()
+    server.wait_logged(UNVERIFIED)
+    for name, extensions, cause in [
+        ("usage", f"{public}\nextendedKeyUsage=serverAuth", "key usage"),
+        ("host", "subjectAltName=DNS:other.example", "'CN=host' does not match"),
+    ]:
+        install(file, keystore(ca, name, extensions))
+        wait_kept(server, port, new, f"{file}: {cause}")
+    assert HELD_BACK in server.log.read_text()
 
 
 @pytest.mark.long

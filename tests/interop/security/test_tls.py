@@ -9,6 +9,7 @@ from kazoo.client import KazooClient
 
 import wire
 from harness import javatools, zk
+from harness.aged_certificates import issue_aged
 from harness.certificates import PASSWORD, CertificateAuthority
 from harness.client_tls import context, four_letter_word, http_status, kazoo, serve, settings
 from harness.prerequisites import unavailable
@@ -128,7 +129,7 @@ def test_certificate_expiry_is_logged(lab, kind, authority):
     old = authority.issue("old-one", days=-1)[1].read_text()
     trust = lab.directory / "trust.pem"
     trust.write_text(old + authority.pem.read_text())
-    private, pem = authority.issue("short-lived", days=5)
+    private, pem = issue_aged(authority, "short-lived", 5)
     key = lab.directory / "key.pem"
     key.write_text(private.read_text() + pem.read_text())
     lines = {"ssl__keyStore__location": key, "ssl__trustStore__location": trust}
