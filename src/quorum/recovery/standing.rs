@@ -55,6 +55,15 @@ impl Standing {
         }
     }
 
+    /// For the log, when a change to this standing ends a role.
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Outdated => "this server's membership is outdated",
+            Self::Eligible => "this server may vote again",
+            Self::Waived | Self::Joining | Self::Recovering => "this server is recovering",
+        }
+    }
+
     /// Whether its vote counts towards a quorum.
     pub fn counts(self) -> bool {
         self.abstention() != Some(Abstention::Total)
@@ -62,9 +71,17 @@ impl Standing {
 }
 
 impl Recovery {
+    fn standing(&self, verifier: &JointVerifier) -> Standing {
+        Standing::of(&self.eligibility(verifier), self.waiver(verifier))
+    }
+
+    pub fn describe_standing(&self, verifier: &JointVerifier) -> &'static str {
+        self.standing(verifier).describe()
+    }
+
     /// How this member abstains, if it does.
     pub fn abstention(&self, verifier: &JointVerifier) -> Option<Abstention> {
-        Standing::of(&self.eligibility(verifier), self.waiver(verifier)).abstention()
+        self.standing(verifier).abstention()
     }
 
     pub fn abstains(&self, verifier: &JointVerifier) -> bool {
@@ -140,6 +157,8 @@ mod tests {
             (data(Condition::Damaged), None, Standing::Recovering),
         ] {
             assert_eq!(Standing::of(&report, waiver), standing, "{report:?} {waiver:?}");
+            let claims_recovery = standing.describe().contains("recovering");
+            assert!(!claims_recovery || report.condition.is_recovering(), "{report:?}");
             let [counts, leads] = [standing.counts(), standing.abstention().is_none()]
                 .map(|it| if it { "Yes" } else { "No" });
             let row = format!("| {standing:?} | {counts} | {leads} |");

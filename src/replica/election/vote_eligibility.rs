@@ -107,7 +107,7 @@ impl Replica {
         if self.recovery.rejoin_if_reachable(&verifier) {
             self.vote_again("a quorum of voters is reachable again", cx, out);
         } else if self.recovery.abstention(&verifier) != abstention {
-            self.vote_again("this server is recovering", cx, out);
+            self.vote_again(self.recovery.describe_standing(&verifier), cx, out);
         }
     }
 

@@ -52,6 +52,18 @@ fn holder_of(
     })
 }
 
+/// Continues "server N", or is empty. Only two different IDs show another ensemble: a member with a
+/// wrong server line has the same ID, and an empty server or a Java server has none.
+fn describe_origin(own: &Identity, peer: &Identity) -> String {
+    match own.ensemble.zip(peer.ensemble) {
+        Some((own, theirs)) if own.id != theirs.id => format!(
+            " of another ensemble: its ensemble ID is {}, and this server's is {}",
+            theirs.id, own.id
+        ),
+        _ => String::new(),
+    }
+}
+
 impl Replica {
     /// What this server tells server `sid` about itself.
     pub(in crate::replica) fn identity_for(&self, sid: i64) -> Option<Identity> {
@@ -177,7 +189,6 @@ impl Replica {
     }
 
     fn log_rejection(&self, sid: i64, own: &Identity, peer: &Identity, reason: Reason) {
-        let id = |it: &Identity| it.ensemble.map_or("none".into(), |it| it.id.to_string());
         let my_id = own.sid;
         let advice = match reason {
             Reason::Unlisted => format!(
@@ -200,12 +211,7 @@ impl Replica {
                 .into(),
             Reason::ForeignData => self.advice_on_foreign_data(own, peer),
         };
-        log::warn!(
-            "Ignoring a vote from server {sid} of another ensemble: its ensemble ID is {}, and \
-             this server's is {}. {advice}",
-            id(peer),
-            id(own)
-        );
+        log::warn!("Ignoring a vote from server {sid}{}. {advice}", describe_origin(own, peer));
     }
 
     /// Neither server knows which data is right, so neither advises to discard any.
@@ -337,6 +343,21 @@ impl Replica {
 mod tests {
     use super::*;
     use crate::wire::identity::{Ensemble, EnsembleId};
+
+    #[test]
+    fn only_a_different_id_is_called_another_ensemble() {
+        let server = |id: Option<_>| {
+            let ensemble =
+                |id| Ensemble { id: EnsembleId(id), epoch: 1, is_committed: true, previous: None };
+            Identity { ensemble: id.map(ensemble), ..Identity::default() }
+        };
+        let describe = |own, peer| describe_origin(&server(own), &server(peer));
+        for (own, peer) in [(Some(1), Some(1)), (Some(1), None), (None, Some(1)), (None, None)] {
+            assert_eq!(describe(own, peer), "");
+        }
+        let expected = format!(" of another ensemble: its ensemble ID is {},", EnsembleId(2));
+        assert!(describe(Some(1), Some(2)).starts_with(&expected));
+    }
 
     #[test]
     fn only_a_leader_with_a_quorum_holds_a_new_voter_back() {

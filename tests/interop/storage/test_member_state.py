@@ -298,7 +298,7 @@ def test_a_reused_address_does_not_merge_a_copy_with_the_original(lab, newer):
     zk.wait_for("the election port", lambda: zk.is_listening(port))
     with socket.create_connection((host, port)) as link:
         link.sendall(struct.pack(">qqi", -65536, 1, len(caller)) + caller.encode())
-    wait_logged(running[1], "Ignoring a vote from server 3 of another ensemble")
+    wait_logged(running[1], "Ignoring a vote from server 3")
 
     assert not waiting[3].mode()
     start(waiting[1], waiting[2], running[3])
