@@ -6,7 +6,7 @@
 //! - It is *in contact* with a peer while the peer's echo advances. That takes a link that works in
 //!   both directions, and messages that were queued during an outage do not count.
 //! - A server *can lead* if it leads a quorum, or is in contact with a quorum of servers that need
-//!   a leader, whose disks respond, and that could vote for it.
+//!   a leader, whose disks respond, that have the same [`Voters`], and that could vote for it.
 //! - A candidate *fails* if it is elected but not established, or loses that ability. It then
 //!   *yields* to any current voter that can lead and has failed less recently, or not at all.
 //! - A server that cannot lead is *excluded* once another one has been able to for a timeout; at
@@ -27,9 +27,21 @@ const RETENTION_MS: i64 = 600_000;
 /// In the unit of [`PeerStatus::disk_wait`].
 const FULL_TIMEOUT: i64 = 100;
 
+/// How the voters of a peer's configuration compare with this server's.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Voters {
+    #[default]
+    Same,
+    /// The server lines are being edited. The peer counts votes by its own lines, so it may never
+    /// accept this server's quorum. A server that counted on it would claim that it can lead, and
+    /// so end another server's candidacy that would succeed.
+    Different,
+}
+
 #[derive(Debug, Default)]
 struct Peer {
     status: PeerStatus,
+    voters: Voters,
     received_at: i64,
     /// The shortest on this connection, so that a stall does not count as distance.
     round_trip: Option<i64>,
@@ -88,7 +100,7 @@ impl Connectivity {
         self.own.phase
     }
 
-    pub fn receive(&mut self, from: i64, status: PeerStatus, timeouts: &Timeouts) {
+    pub fn receive(&mut self, from: i64, status: PeerStatus, voters: Voters, timeouts: &Timeouts) {
         let now = timeouts.running();
         let search = &mut self.search;
         self.peers.retain(|_, peer| now - peer.received_at < RETENTION_MS);
@@ -102,6 +114,7 @@ impl Connectivity {
             peer.round_trip = Some(peer.round_trip.map_or(sample, |known| known.min(sample)));
         }
         peer.status = status;
+        peer.voters = voters;
         peer.received_at = now;
         if let Some(at) = search.contact_at.get(&from).filter(|_| status.can_lead) {
             search.could_lead_at.insert(from, *at);
@@ -170,8 +183,10 @@ impl Connectivity {
         let is_ready = |s: PeerStatus| s.phase != Phase::Serving && s.disk_wait <= FULL_TIMEOUT / 2;
         // A follower can join the new epoch before its leader does.
         let accepts = |log: (i64, i64)| !Abstention::is_total(log.1) && (leads || log <= local.log);
-        let could_support =
-            |sid| self.contact(sid, timeouts).is_some_and(|it| is_ready(it) && accepts(it.log));
+        let could_support = |sid| {
+            self.has_same_voters(sid)
+                && self.contact(sid, timeouts).is_some_and(|it| is_ready(it) && accepts(it.log))
+        };
         let is_able = local.is_eligible && is_ready(self.own) && verifier.is_quorum(could_support);
         let now = timeouts.running();
         if self.own.can_lead && !is_able {
@@ -192,6 +207,10 @@ impl Connectivity {
         }
         let is_viable = verifier.voters().into_iter().any(|sid| self.can_lead(sid, timeouts));
         self.search.viable_since = is_viable.then(|| self.search.viable_since.unwrap_or(now));
+    }
+
+    fn has_same_voters(&self, sid: i64) -> bool {
+        self.peers.get(&sid).is_none_or(|peer| peer.voters == Voters::Same)
     }
 
     /// The status to send to a peer.
@@ -369,7 +388,7 @@ mod tests {
                 servers[from as usize].update(local(from), &verifier, &timeouts);
                 for to in (0..5).filter(|to| *to != from && delivers(from, *to)) {
                     let status = servers[from as usize].next_status(to, &timeouts);
-                    servers[to as usize].receive(from, status, &timeouts);
+                    servers[to as usize].receive(from, status, Voters::Same, &timeouts);
                 }
             }
         }
@@ -394,6 +413,21 @@ mod tests {
             let log = |sid| (1, if sid == 4 { zxid } else { 7 });
             let local = |sid| LocalState { log: log(sid), ..ELECTING };
             assert_eq!(excluded_after(500, local, chain), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_peer_with_other_voters_does_not_count_until_it_has_the_same() {
+        let (mut server, timeouts) = (Connectivity::new(0), Timeouts::new(400, 10_000));
+        server.update(ELECTING, &five_voters(), &timeouts);
+        for (voters_of_2, can_lead) in [(Voters::Different, false), (Voters::Same, true)] {
+            for (sid, voters) in [(1, Voters::Same), (2, voters_of_2)] {
+                let echo = server.next_status(sid, &timeouts).sequence;
+                let status = PeerStatus { phase: Phase::Electing, echo, ..PeerStatus::default() };
+                server.receive(sid, status, voters, &timeouts);
+            }
+            server.update(ELECTING, &five_voters(), &timeouts);
+            assert_eq!((server.can_lead(0, &timeouts), server.is_viable()), (can_lead, can_lead));
         }
     }
 
@@ -423,7 +457,8 @@ mod tests {
         {
             let mut leader = Connectivity::new(0);
             let sync = Some(SyncStatus { wait, restarts: 0 });
-            leader.receive(1, PeerStatus { sync, ..PeerStatus::default() }, &timeouts);
+            let status = PeerStatus { sync, ..PeerStatus::default() };
+            leader.receive(1, status, Voters::Same, &timeouts);
             assert_eq!(leader.reports_stalled_sync(1, age, &timeouts), is_stalled, "{wait} {age}");
         }
     }
@@ -440,7 +475,7 @@ mod tests {
                 servers[from].update(local, &five_voters(), &timeouts[from]);
                 for to in (0..3).filter(|to| *to != from) {
                     let status = servers[from].next_status(to as i64, &timeouts[from]);
-                    servers[to].receive(from as i64, status, &timeouts[to]);
+                    servers[to].receive(from as i64, status, Voters::Same, &timeouts[to]);
                 }
             }
             assert!(!servers[0].is_unresponsive(2, &timeouts[0]), "after {now} ms");
@@ -463,7 +498,7 @@ mod tests {
                     servers[from].update(local, &five_voters(), &timeouts);
                     for to in (0..3).filter(|to| *to != from) {
                         let status = servers[from].next_status(to as i64, &timeouts);
-                        servers[to].receive(from as i64, status, &timeouts);
+                        servers[to].receive(from as i64, status, Voters::Same, &timeouts);
                     }
                 }
                 let candidates = (0..3).filter(|sid| servers[0].can_lead(*sid, &timeouts));
@@ -490,7 +525,7 @@ mod tests {
             servers[from].update(ELECTING, &verifier, &timeouts);
             for to in (0..3).filter(|to| *to != from) {
                 let status = servers[from].next_status(to as i64, &timeouts);
-                servers[to].receive(from as i64, status, &timeouts);
+                servers[to].receive(from as i64, status, Voters::Same, &timeouts);
             }
         }
         assert!(servers[0].can_lead(2, &timeouts));
@@ -508,7 +543,7 @@ mod tests {
                 sent.push(server.next_status(1, &timeouts).sequence);
                 if let Some(answered) = step.checked_sub(8).filter(|n| *n < answers) {
                     let status = PeerStatus { echo: sent[answered], ..PeerStatus::default() };
-                    server.receive(1, status, &timeouts);
+                    server.receive(1, status, Voters::Same, &timeouts);
                     assert_eq!(server.round_trip(&five_voters(), &timeouts), 640);
                 }
             }
@@ -525,7 +560,7 @@ mod tests {
         for (echo, expected) in [(earlier, false), (99, false), (current, true), (current, false)] {
             (0..5).for_each(|_| timeouts.advance(timeouts.clock().now + 80));
             let status = PeerStatus { echo, can_lead: true, ..PeerStatus::default() };
-            server.receive(1, status, &timeouts);
+            server.receive(1, status, Voters::Same, &timeouts);
             assert_eq!(server.can_lead(1, &timeouts), expected, "echo {echo}");
         }
     }

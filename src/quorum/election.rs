@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::connectivity::Voters;
 use super::deadlines::Deadlines;
 use super::verifier::JointVerifier;
 use super::vote::{Ballot, Vote};
@@ -322,6 +323,23 @@ impl Election {
         }
         let round = self.vote.round;
         n.election_epoch > round || n.election_epoch == round && n.leader != from
+    }
+
+    /// Compares the voters in a notification with this server's. Addresses and observers do not
+    /// affect a quorum. With reconfiguration no difference lasts, since the later membership
+    /// spreads in the election. A text that cannot be read shows no difference.
+    pub(crate) fn compare_voters(&self, n: &Notification) -> Voters {
+        let ours = self.verifier.current();
+        let differs = |theirs: QuorumConfig| {
+            theirs.participants().map(|server| server.id).ne(ours.voters())
+                || theirs.hierarchy != ours.config().hierarchy
+        };
+        let is_static = !self.settings.reconfig_enabled;
+        let text = n.config.as_ref().filter(|text| is_static && **text != self.config_text);
+        match text.is_some_and(|text| QuorumConfig::parse(text, true).is_ok_and(differs)) {
+            true => Voters::Different,
+            false => Voters::Same,
+        }
     }
 
     /// This server may never hear the leader's other supporters. It follows a leader on that
@@ -765,3 +783,5 @@ impl Election {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod voters_tests;

@@ -11,6 +11,7 @@ mod vote_eligibility;
 use std::collections::BTreeMap;
 
 use super::events::UnreachableCause;
+use crate::quorum::connectivity::Voters;
 use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{Election, Output};
 use crate::wire::election::Notification;
@@ -56,6 +57,11 @@ impl ElectionState {
     /// See [`Election::has_withdrawn`].
     fn has_withdrawn(&self, from: i64, vote: &Notification) -> bool {
         self.election.as_ref().is_some_and(|election| election.has_withdrawn(from, vote))
+    }
+
+    /// See [`Election::compare_voters`].
+    fn compare_voters(&self, vote: &Notification) -> Voters {
+        self.election.as_ref().map_or(Voters::Same, |election| election.compare_voters(vote))
     }
 
     /// When the election needs its next tick, monotonic ms.

@@ -176,7 +176,8 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let Some(failover) = &mut self.failover else { return };
-        failover.connectivity.receive(from, status, &failover.timeouts);
+        let voters = self.election.compare_voters(vote);
+        failover.connectivity.receive(from, status, voters, &failover.timeouts);
         if status.wants_reply {
             self.with_election(cx, out, |election, _, out| election.repeat_to(from, out));
         }
