@@ -380,6 +380,25 @@ pub fn wait_for_signal(signals: &[i32]) -> io::Result<i32> {
     if result == 0 { Ok(signal) } else { Err(io::Error::from_raw_os_error(result)) }
 }
 
+/// A blocked signal reaches [`wait_for_signal`] even if the process ignores it.
+pub(crate) fn is_ignored(signal: i32) -> bool {
+    // SAFETY: zeros are a valid action, which is live for the call, and no new one is set.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &mut action);
+        action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Gives a signal from [`wait_for_signal`] its default effect, which an exit code cannot imitate.
+pub(crate) fn deliver(signal: i32) {
+    // SAFETY: the set is live for the call, and no old one is asked for.
+    unsafe {
+        libc::pthread_sigmask(libc::SIG_UNBLOCK, &set_of(&[signal]), std::ptr::null_mut());
+        libc::raise(signal);
+    }
+}
+
 /// Stops the process as Ctrl-Z does; comes back when its shell continues it.
 pub fn stop_process() {
     // SAFETY: no memory is passed.

@@ -127,9 +127,9 @@ impl Session {
         request.wait_for(self.timeout).unwrap_or_else(timed_out)
     }
 
-    /// Waits for each watch event and change of state.
-    pub fn events(&self) -> impl Iterator<Item = WatchedEvent> {
-        self.events.iter()
+    /// The watch events and changes of state.
+    pub fn events(&self) -> &Receiver<WatchedEvent> {
+        &self.events
     }
 
     pub fn discard_events(&self) {

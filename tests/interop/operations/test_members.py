@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -336,6 +337,11 @@ def test_commands_with_a_password_log_no_error_and_leave_no_session(start, autho
         done = cluster.run(*line.split(), on=4)
         assert done.returncode == 0, (line, done.stderr)
         assert cluster.must("session", "list")["sessions"] == [], line
+    watch = cluster.spawn("watch", "/a")
+    assert "watching" in watch.stdout.readline()
+    watch.terminate()
+    assert finish(watch).returncode == -signal.SIGTERM
+    assert cluster.must("session", "list")["sessions"] == []
     # A denied dry run is still recorded, and shows that the logs are complete.
     assert cluster.run("put", "/c", 1, "--dry-run", user="bob").returncode == NOT_AUTHORIZED
     cluster.servers[1].wait_logged("result=failure")

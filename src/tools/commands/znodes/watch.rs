@@ -3,16 +3,21 @@
 //! A server does not replay the events of a persistent watch after a reconnection. The command
 //! therefore reports every interruption in its output, and sets the watch in a new session.
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, bounded, select};
 
 use crate::admin::Json;
+use crate::base::sys;
 use crate::cli::print;
 use crate::cli::program::{Arguments, JSON, Opt, Subcommand};
 use crate::client::{AddWatchMode, KeeperState};
 use crate::tools::console::output::{Report, json_line, progress};
 use crate::tools::console::time;
 use crate::tools::operations::subtree::tree_client::{Absent, TreeClient};
-use crate::tools::remote::{self, Error, Kind, Result};
+use crate::tools::remote::{self, Error, Kind, Remote, Result};
 use crate::wire::{ErrorCode, EventType, Stat, code};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -37,6 +42,48 @@ const CHANGES: [(EventType, &str); 4] = [
     (EventType::NodeChildrenChanged, "children"),
 ];
 
+/// How long a signal waits for a command that is busy, as with a blocked output or a reconnection.
+const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Delays SIGINT and SIGTERM, by which this command normally ends, until its session is closed.
+struct Interrupt {
+    has_come: Receiver<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Interrupt {
+    /// Call this before any other thread starts, or the signal may be delivered to that one.
+    fn intercept() -> io::Result<Self> {
+        let mut signals = vec![libc::SIGINT, libc::SIGTERM];
+        signals.retain(|signal| !sys::is_ignored(*signal));
+        sys::block_signals(&signals)?;
+        let (sender, has_come) = bounded(0);
+        let thread = thread::Builder::new().name("signals".into()).spawn(move || {
+            let Ok(signal) = sys::wait_for_signal(&signals) else { return };
+            if sender.send_timeout((), BUSY_TIMEOUT).is_ok() {
+                // This returns as soon as the receiver is dropped.
+                let _ = sender.send_timeout((), CLOSE_TIMEOUT);
+            }
+            sys::deliver(signal);
+        })?;
+        Ok(Self { has_come, thread })
+    }
+
+    /// Lets the signal that has come end the process.
+    fn resume(self) {
+        drop(self.has_come);
+        let _ = self.thread.join();
+    }
+}
+
+/// Why events are no longer printed.
+enum End {
+    Disconnected,
+    OutputClosed,
+    Interrupted,
+}
+
 /// A line of the output.
 struct Event<'a> {
     name: &'a str,
@@ -53,7 +100,10 @@ fn watch(arguments: &Arguments) -> Result<Report> {
     } else {
         AddWatchMode::Persistent
     };
-    let client = &mut TreeClient::open(arguments)?;
+    let remote = Remote::new(arguments)?;
+    let interrupt = Interrupt::intercept()
+        .map_err(|error| Error::failed(format!("Cannot handle signals: {error}")))?;
+    let mut client = TreeClient::connect(remote, arguments)?;
     match client.read_one::<Stat>(code::EXISTS, &path)? {
         // The server would accept the watch, and withhold its events.
         Err(Absent::Denied) => return Err(Absent::Denied.error(&path)),
@@ -72,13 +122,22 @@ fn watch(arguments: &Arguments) -> Result<Report> {
     let status = |name, is_gap| Event { name, path: shown, zxid: None, is_gap };
     let mut start = status("watching", false);
     loop {
-        add_watch(client, &path, mode)?;
-        if !(print(start) && follow(client, &mut print) && print(status("disconnected", true))) {
-            return Ok(Report::already_printed());
+        add_watch(&mut client, &path, mode)?;
+        if !print(start) {
+            break;
         }
-        client.reconnect(None)?;
+        match follow(&client, &interrupt, &mut print) {
+            End::Disconnected if print(status("disconnected", true)) => client.reconnect(None)?,
+            End::Disconnected | End::OutputClosed => break,
+            End::Interrupted => {
+                drop(client);
+                interrupt.resume();
+                break;
+            }
+        }
         start = status("reconnected", true);
     }
+    Ok(Report::already_printed())
 }
 
 fn add_watch(client: &mut TreeClient, path: &str, mode: AddWatchMode) -> Result<()> {
@@ -98,16 +157,27 @@ fn add_watch(client: &mut TreeClient, path: &str, mode: AddWatchMode) -> Result<
     }
 }
 
-/// Prints events until the connection is lost. Returns `false` if the output is closed.
-fn follow(client: &TreeClient, print: &mut impl FnMut(Event<'_>) -> bool) -> bool {
-    let is_connected = |state| state == KeeperState::SyncConnected;
-    client.session.events().take_while(|event| is_connected(event.state)).all(|event| {
+fn follow(
+    client: &TreeClient,
+    interrupt: &Interrupt,
+    print: &mut impl FnMut(Event<'_>) -> bool,
+) -> End {
+    loop {
+        let event = select! {
+            recv(client.session.events()) -> event => event.ok(),
+            recv(interrupt.has_come) -> _ => return End::Interrupted,
+        };
+        let Some(event) = event.filter(|event| event.state == KeeperState::SyncConnected) else {
+            return End::Disconnected;
+        };
         let change = CHANGES.iter().find(|(kind, _)| *kind as i32 == event.kind);
-        change.zip(event.path.as_ref()).is_none_or(|((_, name), path)| {
-            let zxid = Some(event.zxid).filter(|zxid| *zxid > 0);
-            print(Event { name, path: client.shown(path), zxid, is_gap: false })
-        })
-    })
+        let zxid = Some(event.zxid).filter(|zxid| *zxid > 0);
+        if let Some(((_, name), path)) = change.zip(event.path.as_ref())
+            && !print(Event { name, path: client.shown(path), zxid, is_gap: false })
+        {
+            return End::OutputClosed;
+        }
+    }
 }
 
 impl Event<'_> {
