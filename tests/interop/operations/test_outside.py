@@ -76,19 +76,24 @@ def test_a_removal_does_not_take_hidden_members_for_down(cluster):
 
 
 def test_a_forwarded_client_port_is_used_only_if_it_leads_to_the_same_server(lab):
-    cluster, other = Cluster(lab, [zk.OURS]), lab.server(zk.OURS).start()
+    enforced = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
+    cluster, other = Cluster(lab, [zk.OURS], config=enforced), lab.server(zk.OURS).start()
     server, backup = cluster[1], lab.directory / "backup"
     server.config |= {"clientPortAddress": "127.0.0.1", "admin.serverAddress": "127.0.0.9"}
     cluster.start()
     options = ("--admin", admin_of(server))
-    run("cli", "-server", server.address, "create", "/app")
+    run("put", "/app", "", "--server", server.address, env=SUPERUSER)
     run("backup", backup, *options, env=SUPERUSER)
-    run("cli", "-server", server.address, "delete", "/app")
+    run("delete", "/app", "--server", server.address, env=SUPERUSER)
     for target, code in [(other, UNREACHABLE), (server, 0)]:
         with contextlib.closing(StallingProxy(target.port, 1 << 30, ("127.0.0.9", server.port))):
             result = run("restore", backup, "--path", "/app", *options, code=code, env=SUPERUSER)
         assert ("another server listens there" in result.stderr) == (target is other)
-        assert ("app" in run("cli", "-server", target.address, "ls", "/").stdout) == (code == 0)
+        children = run("ls", "/", "--server", target.address, env=SUPERUSER).stdout
+        assert ("app" in children) == (code == 0)
+    # The session that has identified the port was closed with a login.
+    server.stop()
+    assert "do not match any required authentication" not in server.log.read_text()
 
 
 @pytest.mark.parametrize("program, tls", [(zk.OURS, False), (zk.OURS, True), (zk.JAVA, False)])
