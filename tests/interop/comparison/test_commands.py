@@ -1,10 +1,13 @@
 """The earlier release's guide, and the operator commands, behave with this program as with that
-release: see harness/observations.py. A difference counts if it shows in every run."""
+release (harness/observations.py), and disturb nobody in production (harness/production). A
+difference counts if it shows in every run."""
 
+import contextlib
 import itertools
 import re
 import shutil
 import subprocess
+from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -14,29 +17,21 @@ from harness import manual, releases, zk
 from harness.admin_server import digest
 from harness.incidents import SITE, Reader, incidents
 from harness.machines import booted, run_on, start_java
-from harness.observations import Observer, differences
+from harness.observations import differences
+from harness.production.bystanders import confirmed
+from harness.production.operator import ProductionOperator
+from harness.production.site import SECURITY
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600), pytest.mark.usefixtures("only_ours")]
 
 # The wrong results of a release that this program corrects: patterns of differences, with reasons.
-CORRECTED = {
-    "0.7.0": [
-        # It probed every member with the password, and warned of that.
-        "*: no longer sends the password to *",
-        "*ironkeeper member *: no longer writes to standard error",
-        "*ironkeeper leader *: no longer writes to standard error",
-        # It demanded a login although no value could leak.
-        "public tree, anonymous: *",
-        "updatable tree, anonymous: *",
-        "private tree, anonymous: import /new*",
-        "private tree, anonymous: restore *",
-        # It demanded CREATE for the sake of a counter.
-        "updatable tree, owner: import /existing*",
-    ],
-}
+CORRECTED: dict[str, list[str]] = {}
 RUNS = 3
 COMMANDS = Path(__file__).with_name("commands.txt")
 GUIDE = "conf/docs/guide"
+# The sections in which the ensemble is down, and those in which a member has a fault.
+OUTAGES = ("No quorum", "There is no quorum", "Two of three servers are lost", "Restore all data")
+FAULTS = ("A server's address is wrong", "A disk is full", "A disk or a host is lost")
 ANONYMOUS = "env -u IRONKEEPER_USER -u IRONKEEPER_PASSWORD_FILE"
 LOGINS = {
     "anonymous": ANONYMOUS,
@@ -50,6 +45,8 @@ ACLS = {
     "updatable": "world:anyone:rw",
     "private": OWNER,
 }
+# With these, and for the superuser, the servers have no reason to refuse a write.
+FULL_ACCESS = [("open", "anonymous"), ("open", "owner"), ("public", "owner"), ("private", "owner")]
 # The source has had another child, so its sequence counter is ahead.
 TREES = """
 for top in /source /existing /new; do ironkeeper delete --recursive $top; done
@@ -72,16 +69,28 @@ COPIES = (
 )
 
 
-class Operator(Observer):
+class Operator(ProductionOperator):
     """Follows the earlier release's guide."""
 
-    def __init__(self, machines, network, guide):
-        super().__init__(machines, network)
-        self.guide, self.heading = guide, ""
+    def __init__(self, machines, network, directory, security):
+        super().__init__(machines, network, directory, security)
+        self.guide = directory / GUIDE
+        self.heading, self.began, self.is_in_outage = "", "", False
+
+    def begin(self, heading):
+        """The application is stopped for an outage."""
+        self.has_fault = heading in FAULTS
+        self.began = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        if heading in OUTAGES:
+            self.bystanders.stop()
+        elif self.is_in_outage:
+            self.start_bystanders()
+        self.is_in_outage = heading in OUTAGES
 
     def follow(self, page, wanted=lambda _: True, before=None, execute=None):
         def enter(heading):
             self.heading = f"{page}, {heading.lstrip('# ')}"
+            self.begin(heading.lstrip("# "))
             return wanted(heading)
 
         run_on("cd", self.machines.values())
@@ -90,6 +99,8 @@ class Operator(Observer):
     def run_block(self, text, names, check):
         if "ironkeeper " in text:
             self.fix_leader()
+        # The data is older than its history, which does not reach back an hour.
+        text = text.replace("'1h ago'", self.began)
         commands = re.sub(r"0x\w+|\S+\dZ", "…", "; ".join(text.strip().splitlines()))
         return [self.run(f"{self.heading}, {it}: {commands}", text, it, check) for it in names]
 
@@ -107,11 +118,13 @@ class Operator(Observer):
 
 def guide(operator):
     operator.set_up()
+    operator.enter_production()
     for page in ("use.md", "monitor.md", "servers.md", "back-up.md"):
         operator.follow(page)
 
 
 def secured(operator):
+    """The guide secures an ensemble before applications use it."""
     operator.follow("set-up.md")
     for page in ("secure.md", "use.md", "monitor.md"):
         operator.follow(page)
@@ -119,36 +132,45 @@ def secured(operator):
 
 def runbooks(operator):
     operator.follow("set-up.md")
+    operator.enter_production()
     reader = Reader(operator.run_block, {})
-    operator.follow("runbooks.md", lambda it: it not in SITE, incidents(""), reader)
+    operator.follow("runbooks.md", lambda it: it not in SITE, incidents("-server zoo1"), reader)
 
 
 def migration(operator):
-    start_java(operator.machines, operator.network)
+    operator.equip_hosts()
+    start_java(operator.machines, operator.network, (operator.shared / "settings").read_text())
+    # Java's packages lack the library for Prometheus.
+    operator.is_scraped = False
+    operator.start_bystanders()
     operator.follow("migrate.md")
 
 
 def commands(operator):
     operator.set_up()
+    operator.enter_production()
     sections = COMMANDS.read_text().split("\n## ")[1:]
     for option, section in itertools.product(("", " --json"), sections):
         heading, *lines = section.replace(" $JSON", option).splitlines()
+        operator.begin(heading)
         operator.fix_leader()
         for line in lines:
             name, prepares, text = re.fullmatch(r"(?:(zoo\d): )?(\+ )?(.+)", line).groups()
             name, text = name or "zoo1", text.replace("$ANONYMOUS", ANONYMOUS)
             if prepares:
-                run_on(text, [operator.machines[name]])
+                operator.prepare(text, name)
             else:
                 operator.run(f"{heading}: {line}", text, name)
 
 
 def copies(operator):
     operator.follow("set-up.md")
+    operator.enter_production()
     for acl, login in itertools.product(ACLS, LOGINS):
-        run_on(TREES.format(acl=ACLS[acl]), [operator.machines["zoo1"]])
+        operator.prepare(TREES.format(acl=ACLS[acl]), "zoo1")
+        mark = "" if (acl, login) in FULL_ACCESS or login == "superuser" else "! "
         for command in COPIES:
-            text = f"{LOGINS[login]} ironkeeper {command} < source.jsonl"
+            text = f"{mark}{LOGINS[login]} ironkeeper {command} < source.jsonl"
             operator.run(f"{acl} tree, {login}: {command}", text, "zoo1")
 
 
@@ -169,29 +191,47 @@ def tarballs(tmp_path_factory):
 
 
 @pytest.mark.parametrize(
-    ("scenario", "size"),
-    [(guide, 5), (secured, 3), (runbooks, 3), (migration, 4), (commands, 5), (copies, 3)],
+    ("scenario", "security", "size"),
+    [
+        (guide, "tls", 5),
+        (guide, "plaintext", 5),
+        (secured, "open", 3),
+        (runbooks, "tls", 3),
+        (migration, "open", 4),
+        (commands, "tls", 5),
+        (commands, "plaintext", 5),
+        (commands, "open", 5),
+        (copies, "open", 3),
+    ],
     indirect=["size"],
 )
-def test_nothing_differs(tarballs, lab, network, scenario):
-    def observe(side):
+def test_nothing_differs_and_nobody_is_disturbed(tarballs, lab, network, scenario, security):
+    def perform(side):
         print(f"=== With the {side} program")
         with booted(lab.directory, network, [tarballs[side]]) as machines:
-            operator = Operator(machines, network, lab.directory / GUIDE)
-            scenario(operator)
+            operator = Operator(machines, network, lab.directory, SECURITY[security])
+            with contextlib.closing(operator.bystanders) as bystanders:
+                scenario(operator)
+                bystanders.stop()
         for name in [*machines, "shared"]:
             shutil.rmtree(lab.directory / name)
-        return operator.observations
+        return operator.observations, bystanders.disturbances
 
     releases.extract(releases.EARLIER, lab.directory, GUIDE)
     corrected = CORRECTED.get(releases.EARLIER_VERSION, [])
-    old, new = [], []
+    old, new, disturbances, found = [], [], [], []
     for _ in range(RUNS):
-        old.append(observe("old"))
-        new.append(observe("new"))
+        if found or not old:
+            old.append(perform("old")[0])
+        observations, disturbed = perform("new")
+        new.append(observations)
+        disturbances.append(disturbed)
         found = list(differences(old, new))
         print("=== Differences so far, including corrections:", *found, sep="\n")
         found = [it for it in found if not any(fnmatchcase(it, known) for known in corrected)]
-        if not found:
-            return
-    pytest.fail("\n".join([f"Differences from {releases.EARLIER_VERSION}:", *found]))
+        disturbed = confirmed(disturbances)
+        if not (found or disturbed) or any(it.is_loss for it in disturbed):
+            break
+    lines = [*(f"Unlike {releases.EARLIER_VERSION}: {it}" for it in found), *map(str, disturbed)]
+    if lines:
+        pytest.fail("\n".join(lines), pytrace=False)

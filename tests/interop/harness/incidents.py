@@ -6,17 +6,25 @@ from datetime import datetime, timedelta
 
 SITE = ("## A site is lost", "### When the site returns")
 STOP = "systemctl stop zookeeper"
-LOSE_DISK = f"{STOP}; rm -r /var/lib/zookeeper/*; chown root /var/lib/zookeeper"
+# The new disk also replaces the small one of FILL_DISK.
+LOSE_DISK = f"""
+{STOP}
+if mountpoint -q /var/lib/zookeeper; then umount /var/lib/zookeeper; fi
+rm -r /var/lib/zookeeper/*
+chown root /var/lib/zookeeper
+"""
 # Moves the data to a small file system, and writes until that is full and the server exits.
 FILL_DISK = f"""
 {STOP}
 cp -a /var/lib/zookeeper /root/data
-mount -t tmpfs -o size=200m tmpfs /var/lib/zookeeper
+size=$(($(du -sm /root/data --exclude 'log.*' | cut -f 1) + 200))
+mount -t tmpfs -o size=${{size}}m tmpfs /var/lib/zookeeper
 cp -a /root/data/. /var/lib/zookeeper
 systemctl start zookeeper
 head -c 1000000 /dev/urandom > /root/value
 until journalctl -u zookeeper | grep -q 'No space left on device'; do
-  for _ in {{1..10}}; do ironkeeper put /large < /root/value || true; done
+  for _ in {{1..10}}; do ironkeeper put /large < /root/value & done
+  wait
 done
 """
 # The server starts while its name has this address. The step's correction is made in advance.
@@ -38,7 +46,8 @@ ironkeeper delete --recursive /shop
 """
 # A shell that creates an ephemeral znode, and keeps its session.
 HOLDER = """
-(echo create -e {path}; sleep 100) 2> /dev/null | zkCli.sh {options} &> /dev/null &
+(echo addauth digest shell:test; echo create -e {path}; sleep 100) 2> /dev/null |
+  zkCli.sh {options} &> /dev/null &
 until ironkeeper get {path}; do sleep 0.2; done
 """
 # The runbook's search for an expiry cannot serve as the wait: an earlier shell's may satisfy it.

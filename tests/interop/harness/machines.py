@@ -230,11 +230,11 @@ def set_up(machines: dict[str, Machine]) -> None:
         prepare(machines["zoo4"])
 
 
-def start_java(machines: dict[str, Machine], network: Network) -> None:
-    """Sets up the ensemble that the guide migrates."""
+def start_java(machines: dict[str, Machine], network: Network, settings: str = "") -> None:
+    """Sets up the ensemble that the guide migrates, with more lines in its zoo.cfg."""
     members = [machines[name] for name in ("zoo1", "zoo2", "zoo3")]
-    for machine in members:
-        run_on(JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5")), [machine])
+    script = JAVA_SERVER.replace("CLASSPATH", zk.classpath("3.9.5"))
+    run_on(script.replace("syncLimit=5\n", f"syncLimit=5\n{settings}"), members)
     serves = "/opt/apache-zookeeper-3.9.5-bin/bin/zkServer.sh status"
     zk.wait_for(
         "Java's ensemble", lambda: all("Mode: " in it for it in run_on(serves, members, False)), 120

@@ -16,7 +16,7 @@ JSON_KEY, UNKNOWN_OPTION = "has the JSON key", "rejects an unknown option"
 CAPTURE = "rm -f /run/stderr; exec 2> /run/stderr; trap 'echo $? > /run/status' EXIT"
 # Some commands go to the leader, so every run needs the same one.
 FIX_LEADER = """
-ironkeeper 4lw zoo3 2181 srvr | grep -q leader || ironkeeper leader transfer 3 --timeout 2
+ironkeeper status | grep -q leader || ironkeeper leader transfer 3 --timeout 2
 """
 
 # The facts about each command, by its label.

@@ -4,6 +4,7 @@ The metrics are recorded each second. promtool then replays the recording for ea
 and evaluation intervals, and for every third second at which the scrapes could have begun.
 """
 
+import contextlib
 import http.client
 import json
 import re
@@ -15,6 +16,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import zk
 from harness.prerequisites import unavailable
 from harness.prometheus import PROGRAMS, RULES
 
@@ -26,6 +28,7 @@ LEAD_IN, PAGE_DELAY, ALERT_MEMORY = 120, 240, 1200
 TIMES = ("ironkeeper_backup_deadline_seconds", "ironkeeper_backup_gap_time_seconds")
 # promtool limits the samples that a query may load.
 GROUPS = 12
+VERDICT = "ironkeeper_alert{"
 FIRING = 'ALERTS{{alertstate="firing",severity=~"{}"}}'
 
 # The value of each series, by the target's address.
@@ -47,8 +50,19 @@ class Recording:
         self._stopping.set()
         self._thread.join()
 
-    def record_last_state(self) -> None:
-        self._seconds.append(self._scrape_all())
+    def finish(self) -> None:
+        """Gives the servers time to clear their alerts, since the last state counts as final."""
+        start = len(self._seconds)
+
+        def is_clear() -> bool:
+            return len(self._seconds) > start + 1 and all(
+                values["up{"] and not any(values[it] for it in values if it.startswith(VERDICT))
+                for values in self._seconds[-1].values()
+            )
+
+        with contextlib.suppress(AssertionError):
+            zk.wait_for("the alerts to clear", is_clear, every=0.2)
+        self.stop()
 
     def pages(self, directory: Path) -> set[str]:
         """The critical alerts that fire with any intervals."""

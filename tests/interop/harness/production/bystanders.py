@@ -83,8 +83,7 @@ class Bystanders:
     def stop(self) -> None:
         """Judges the alerts since the start. Nothing counts until the next one."""
         if recording := self._recording:
-            recording.stop()
-            recording.record_last_state()
+            recording.finish()
             self.close()
             for name in sorted(recording.pages(self._site.directory)):
                 self._note(f"{name} has paged by the end of this step")
