@@ -14,6 +14,7 @@ rm -r /var/lib/zookeeper/*
 chown root /var/lib/zookeeper
 """
 # Moves the data to a small file system, and writes until that is full and the server exits.
+# The value is private, because an application that caches it would fall behind.
 FILL_DISK = f"""
 {STOP}
 cp -a /var/lib/zookeeper /root/data
@@ -23,7 +24,7 @@ cp -a /root/data/. /var/lib/zookeeper
 systemctl start zookeeper
 head -c 1000000 /dev/urandom > /root/value
 until journalctl -u zookeeper | grep -q 'No space left on device'; do
-  for _ in {{1..10}}; do ironkeeper put /large < /root/value & done
+  for _ in {{1..10}}; do ironkeeper put /large --acl auth::cdrwa < /root/value & done
   wait
 done
 """

@@ -14,9 +14,12 @@ _IP_DESTINATION = slice(30, 34)
 PASSWORD = manual.substitute("PASSWORD").encode()
 JSON_KEY, UNKNOWN_OPTION = "has the JSON key", "rejects an unknown option"
 CAPTURE = "rm -f /run/stderr; exec 2> /run/stderr; trap 'echo $? > /run/status' EXIT"
-# Some commands go to the leader, so every run needs the same one.
+# Some commands go to the leader, so every run needs the same one. A follower with a slow disk
+# rejoins after the transfer has ended, unless it is down.
 FIX_LEADER = """
-ironkeeper status | grep -q leader || ironkeeper leader transfer 3 --timeout 2
+if ! ironkeeper status | grep -q leader && ironkeeper leader transfer 3 --timeout 2; then
+  for _ in {1..10}; do ironkeeper member list && break || sleep 0.2; done
+fi
 """
 
 # The facts about each command, by its label.

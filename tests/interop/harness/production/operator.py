@@ -34,6 +34,8 @@ cat /mnt/settings >> /var/lib/zookeeper/zoo.cfg
 chown -R zookeeper /var/lib/zookeeper
 systemctl start zookeeper
 """
+# What commands change without naming it. A session's ephemerals can be anywhere.
+IMPLIED_PATHS = {"member (join|promote|remove)": "/zookeeper", "session close": "/"}
 LOGS = ("shared/*.journal", "zoo?/changed/opt/*/logs/*")
 
 
@@ -121,6 +123,5 @@ def _write_properties(path: Path, properties: dict[str, str]) -> None:
 
 
 def _named_paths(text: str) -> list[str]:
-    paths = re.findall(r"(?<=\s)/[\w/.-]+", text)
-    is_reconfiguration = re.search("member (join|promote|remove)", text)
-    return [*paths, "/zookeeper"] if is_reconfiguration else paths
+    implied = (path for command, path in IMPLIED_PATHS.items() if re.search(command, text))
+    return [*re.findall(r"(?<=\s)/[\w/.-]+", text), *implied]
