@@ -306,6 +306,8 @@ class Executor:
             zk.wait_for("service or a remedy", self._serves_or_remedied, TIMEOUT, every=0.1)
         self.behind.clear()
         hosts = self._await_service(exception == runbooks.OLD_LINES_REMAIN)
+        if excused := self.running.keys() - hosts:
+            print(f"# Hosts {sorted(excused)} lack the leader's line")
         for host, names in self._write_and_read(hosts).items():
             self.kept |= names & self.uncertain
             if lost := self.kept - names:

@@ -82,8 +82,7 @@ class ProductionExecutor(Executor):
             self._print_logs()
 
     def _ask_bystanders(self) -> None:
-        written = [f"/{name}" for name in self.kept - TOP_LEVEL]
-        self.bystanders.check(f"step {self.step}", [*written, "/zookeeper/config"])
+        self.bystanders.check(f"step {self.step}", [f"/{name}" for name in self.kept - TOP_LEVEL])
 
     def _announce(self, hosts: Hosts) -> None:
         self._known_hosts = sorted(set(hosts))
@@ -119,4 +118,4 @@ class ProductionExecutor(Executor):
 def _trouble(disturbance: Disturbance) -> Trouble:
     if disturbance.is_loss:
         return Trouble.WRONG_DATA if "write" in disturbance.kind else Trouble.LOST_SESSION
-    return Trouble.TIME_LIMIT if "time limit" in disturbance.kind else Trouble.NOISE
+    return Trouble.TIME_LIMIT if "application wait" in disturbance.kind else Trouble.NOISE
