@@ -1,6 +1,7 @@
 """Performs a runbook with the security, data and disks of production, and with bystanders."""
 
 import os
+import re
 from collections.abc import Sequence
 
 from harness import zk
@@ -15,6 +16,9 @@ from harness.production.site import SECURITY, SLOW_SYNC_MS, TOP_LEVEL, USUAL_SYN
 ADDRESSES = ["127.0.0.1", *(f"127.0.{site}.{n}" for site in (1, 2, 3, 10) for n in range(1, 10))]
 CONFIG = {"snapCount": 10_000, "preAllocSize": 1024}
 PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
+# The writer's sessions would fill the tail of each log.
+ROUTINE = re.compile(r"result=success|[Ss]ession 0x")
+LOG_LINES = 60
 # The alert that must remain while a voter is dead.
 DEAD_VOTER_ALERT = "IronKeeperVoterUnreachable remains"
 
@@ -80,6 +84,12 @@ class ProductionExecutor(Executor):
             self._findings += [Finding(self.step, _trouble(it), it.kind, True) for it in found]
             found.clear()
             self._print_logs()
+
+    def _print_logs(self) -> None:
+        for host, server in self.running.items():
+            lines = server.log.read_text(errors="replace").splitlines()
+            tail = [line for line in lines if not ROUTINE.search(line)][-LOG_LINES:]
+            print(f"--- log of {self.kind} on host {host}:", *tail, sep="\n")
 
     def _ask_bystanders(self) -> None:
         self.bystanders.check(f"step {self.step}", [f"/{name}" for name in self.kept - TOP_LEVEL])
