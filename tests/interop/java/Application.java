@@ -54,7 +54,7 @@ public final class Application {
         for (Scanner input = new Scanner(System.in); input.hasNextLine(); ) {
             String[] words = input.nextLine().split(" ");
             if (words[0].equals("servers")) {
-                application.curator.getZookeeperClient().getZooKeeper().updateServerList(words[1]);
+                application.use(words[1]);
             } else {
                 application.report();
             }
@@ -100,6 +100,12 @@ public final class Application {
         cache.start();
         await("its cache", () -> loaded.getCount() == 0);
         new Thread(this::write).start();
+    }
+
+    /** The client notices that it has closed its socket only at its next request or ping. */
+    private void use(String servers) throws Exception {
+        curator.getZookeeperClient().getZooKeeper().updateServerList(servers);
+        curator.checkExists().inBackground().forPath(COUNTER);
     }
 
     private void record(WatchedEvent event) {
