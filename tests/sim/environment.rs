@@ -21,6 +21,8 @@ pub struct Environment {
     /// The server whose network loses every full segment, as an MTU black hole does.
     pub loses_large_packets: Option<usize>,
     pub fsync: Time,
+    /// What each snapshot takes to arrive, as if the tree were large.
+    pub snapshot_transfer: Time,
     /// What name lookups and authentication add to each quorum connection.
     pub lookup: Time,
     /// The round trips of the TCP, TLS and SASL handshakes.

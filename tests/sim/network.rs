@@ -19,6 +19,8 @@ use super::world::{Action, MS, Time, World};
 /// How much arrives at once when nothing is wrong with the network.
 const HEALTHY_BATCH: u64 = 256;
 const SEGMENT: usize = 1_448;
+/// The time between two parts of a large snapshot.
+const BULK_INTERVAL: Time = 50 * MS;
 
 /// What flows through a link.
 enum Item {
@@ -233,11 +235,13 @@ impl World {
         let to = w.ends[1 - end].s;
         let transit = environment.transit(w.ends[end].s, to, &mut self.rng);
         for item in items {
-            let time = environment.serialization(w.ends[end].s, to, item.len());
+            let is_snapshot = matches!(item, Item::Snapshot { .. });
+            let bulk = if is_snapshot { environment.snapshot_transfer } else { 0 };
+            let time = environment.serialization(w.ends[end].s, to, item.len()) + bulk;
             w.sent_at[end] = w.sent_at[end].max(self.now) + time;
             let segments = if time > 0 { item.len().div_ceil(SEGMENT) as u64 } else { 0 };
+            let segments = segments + bulk / BULK_INTERVAL;
             for left in (1..segments).rev() {
-                let is_snapshot = matches!(item, Item::Snapshot { .. });
                 let part = if is_snapshot { Item::PartialSnapshot } else { Item::Partial };
                 w.flows[end].push_back((w.sent_at[end] - time * left / segments + transit, part));
             }
@@ -440,6 +444,10 @@ impl World {
                 }
             }
         }
+    }
+
+    pub fn has_quorum_link(&self, s: usize) -> bool {
+        self.wires.values().any(|wire| wire.ends.iter().any(|end| end.s == s && end.open))
     }
 
     // ---- the election mesh -----------------------------------------------------------------

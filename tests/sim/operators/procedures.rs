@@ -4,7 +4,7 @@ use super::limits::Limit;
 use super::lines::{Host, Lines, Quorum, Style, at_other_site, id_of, in_staging, without};
 use super::{Files, Operator, serve};
 use crate::coverage::Coverage;
-use crate::world::{MS, SECOND};
+use crate::world::{MS, SECOND, Time};
 
 const PROCEDURES: usize = 2;
 
@@ -33,6 +33,10 @@ impl Operator {
             3 => Lines::of(&[1, 2, 3, 4, 5]),
             _ => Lines::of(&[1, 2, 3]),
         };
+        // Some races need servers that react at once.
+        if self.chance(700) {
+            self.draw_speeds(&lines.hosts());
+        }
         self.install(&lines);
         for _ in 0..PROCEDURES {
             match (self.world.rng.below(13), self.pick(&self.lines().dispensable())) {
@@ -47,6 +51,19 @@ impl Operator {
         }
         self.fail_over_and_restart();
         self.world.coverage
+    }
+
+    /// Gives each host a disk of its own speed, and the tree a size. A server's timeouts grow with
+    /// its own disk's, so the hardest case is a slow newcomer among fast members.
+    fn draw_speeds(&mut self, members: &[Host]) {
+        let world = &mut self.world;
+        let usual = world.rng.pick(&[0, 2, 2, 2, 100]);
+        for (host, server) in (1..).zip(&mut world.servers) {
+            let is_slow = world.rng.chance(if members.contains(&host) { 150 } else { 600 });
+            let fsync = if is_slow { world.rng.pick(&[100, 300]) } else { usual };
+            server.slow_disk = (fsync * MS, Time::MAX);
+        }
+        world.knobs.environment.snapshot_transfer = world.rng.pick(&[0, 0, 700, 2_000]) * MS;
     }
 
     fn chance(&mut self, in_1000: u64) -> bool {
@@ -204,10 +221,10 @@ impl Operator {
         let mut lines = Lines { quorum: Quorum::Majority, ..original.clone() };
         lines.voters = self.shuffled(&lines.voters);
         let (voters, new) = (lines.voters.len(), unused_hosts(&original));
-        match self.world.rng.below(7) {
+        match self.world.rng.below(9) {
             _ if voters == 1 => lines.voters.extend(&new[..2]),
             0 if new.len() > 4 => lines.voters.extend(&new[..2]),
-            1 if !new.is_empty() => lines.voters.push(new[0]),
+            1 | 6 | 7 if !new.is_empty() => lines.voters.push(new[0]),
             2 if !new.is_empty() => lines.observers.push(new[0]),
             3 if voters > 2 => _ = lines.voters.pop(),
             4 if voters > 2 => lines.observers.extend(lines.voters.pop()),
@@ -257,7 +274,8 @@ impl Operator {
         }
         self.stop(&without(&before.hosts(), &kept));
         if kept.len() > 1 {
-            return self.apply_rolling(lines, &kept, &added);
+            self.apply_rolling(lines, &kept, &lines.hosts());
+            return self.check(&lines.hosts());
         }
         // The member expects data of the replaced ones, so the manual's step for that applies.
         self.stop(&lines.hosts());
@@ -275,7 +293,7 @@ impl Operator {
             return self.continue_as(lines, None);
         }
         let mut spare = without(&before.dispensable(), &removed);
-        spare.retain(|host| lines.is_quorum(&without(&kept, &[*host])));
+        spare.retain(|host| lines.is_quorum(&without(&lines.voters, &[*host])));
         let down = Vec::from_iter(self.pick(&spare).filter(|_| self.chance(500)));
         self.kill(&down);
         self.check(&without(&before.hosts(), &down));
@@ -296,26 +314,66 @@ impl Operator {
     ) {
         let all = [running, added].concat();
         if is_rolling && self.may_mix_lines() {
+            // The manual says to empty a removed server first. It ignores members without its line.
+            let is_unlisted = |host| self.configured[&running[0]].host_with_id_of(host).is_none();
+            let returning = added.iter().filter(|it| is_unlisted(**it) && !self.is_empty(**it));
+            let electors = without(&all, &Vec::from_iter(returning.copied()));
             self.configure(added, lines);
             self.start(added);
-            return self.apply_rolling(lines, running, added);
+            if !added.is_empty() {
+                self.wait_up_to(4 * SECOND);
+            }
+            self.apply_rolling(lines, running, &electors);
+        } else {
+            self.stop(running);
+            self.configure(&all, lines);
+            self.start(&all);
         }
-        self.stop(running);
-        self.configure(&all, lines);
-        self.start(&all);
         self.check(&all);
     }
 
-    /// The added hosts are running already.
-    fn apply_rolling(&mut self, lines: &Lines, running: &[Host], added: &[Host]) {
-        for host in self.shuffled(running) {
-            self.stop(&[host]);
-            self.configure(&[host], lines);
-            self.start(&[host]);
-            // It may have no quorum until more members have the same lines.
-            self.world.run(self.world.now + 2 * SECOND, |w| serve(w, &[host]));
+    fn apply_rolling(&mut self, lines: &Lines, hosts: &[Host], electors: &[Host]) {
+        for host in self.shuffled(hosts) {
+            self.restart_with(lines, host, electors);
         }
-        self.check(&[running, added].concat());
+    }
+
+    /// One step of a rolling edit. There must be a leader wherever Java's election finds one.
+    pub(super) fn restart_with(&mut self, lines: &Lines, host: Host, electors: &[Host]) {
+        self.stop(&[host]);
+        self.configure(&[host], lines);
+        self.start(&[host]);
+        // Judged now, since a failed election can leave its data on a new voter.
+        let must_serve = self.any_winner_can_lead(electors);
+        // It may have no quorum until more members have the same lines.
+        self.world.run(self.world.now + 2 * SECOND, |w| serve(w, &[host]));
+        if must_serve {
+            let has_served = self.wait_until(|w| electors.iter().any(|it| serve(w, &[*it])));
+            self.require(has_served, || format!("no service: {electors:?} can elect a leader"));
+        }
+    }
+
+    /// Whether Java's election succeeds, whichever voter with data wins it. A supporter must list
+    /// the winner as a voter, and must find a quorum of supporters in its own lines.
+    fn any_winner_can_lead(&self, electors: &[Host]) -> bool {
+        let lists = |host: &Host, voter: &Host| self.configured[host].voters.contains(voter);
+        let voters = || electors.iter().copied().filter(|host| lists(host, host));
+        let has_data = |host: &Host| {
+            let process = self.world.servers[host - 1].process.as_ref();
+            let may_be_syncing = self.world.has_quorum_link(host - 1);
+            may_be_syncing || process.is_some_and(|p| p.db.read().tree.last_zxid() > 0)
+        };
+        let can_lead = |winner: &Host| {
+            let mut supporters = Vec::from_iter(voters().filter(|host| lists(host, winner)));
+            while let Some(index) =
+                supporters.iter().position(|host| !self.configured[host].is_quorum(&supporters))
+            {
+                supporters.remove(index);
+            }
+            supporters.contains(winner)
+        };
+        let candidates = Vec::from_iter(voters().filter(has_data));
+        !candidates.is_empty() && candidates.iter().all(can_lead)
     }
 
     // ---- hosts and disks -------------------------------------------------------------------

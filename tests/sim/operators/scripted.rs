@@ -4,7 +4,7 @@ use super::limits::Limit;
 use super::lines::{Lines, Style, without};
 use super::procedures::Production;
 use super::{Files, Operator, SEEDS, SIGNAL_SPREAD, serve};
-use crate::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, Time, World};
 use crate::{checked, trace};
 
 const PLAIN: Style = Style { wildcard: false, reconfig_enabled: false };
@@ -53,6 +53,26 @@ fn empty_hosts_in_the_place_of_both_followers_serve_no_empty_tree() {
 #[test]
 fn three_voters_grow_to_seven_at_once() {
     run(PLAIN, None, |it| it.start_empty_hosts_first(&Lines::of(&[1, 2, 3, 4, 5, 6, 7]), false));
+}
+
+/// The leader restarts first. The follower still has three voters, of which the two are a quorum.
+#[test]
+fn a_voter_with_a_slow_disk_is_added_while_another_is_dead() {
+    run(PLAIN, None, |it| {
+        let (lines, leader) = (Lines::of(&[1, 2, 3, 4]), it.leader().expect("a leader"));
+        let [follower, dead] = without(&it.hosts(), &[leader])[..] else { unreachable!() };
+        it.kill(&[dead]);
+        it.check(&[follower, leader]);
+        it.world.servers[3].slow_disk = (100 * MS, Time::MAX);
+        it.configure(&[4], &lines);
+        it.start(&[4]);
+        it.world.wait(4 * SECOND);
+        for host in [leader, follower] {
+            it.restart_with(&lines, host, &[follower, leader, 4]);
+        }
+        it.configure(&[dead], &lines);
+        it.serve(&[dead]);
+    });
 }
 
 #[test]
