@@ -14,9 +14,9 @@ use super::log_reader::log_files;
 use super::recovery::{Flaw, Recovered, RecoveryOptions, recover_verified};
 use super::state::last_log::{self, Mismatch, Problem, Truncation};
 use super::state::member_state::{self, MemberState, Scope};
-use super::state::startup::{self, Files, Found, Mode, Obstacle, Plan, Warning};
+use super::state::startup::{self, Files, Found, Obstacle, Plan, Warning};
 use super::state::watermark::{self, Watermark};
-use super::state::{ensemble_id, epoch_floor, standalone_run};
+use super::state::{Mode, ensemble_id, epoch_floor, standalone_run};
 use super::{set_aside, snap_store};
 use crate::config::QuorumConfig;
 use crate::tree::Values;
@@ -102,7 +102,7 @@ impl DataDir<'_> {
             state: MemberState::load(disk, layout),
             watermark: Watermark::load_for_replay(disk, layout),
             current_epoch: current.and_then(|it| self.epoch(epoch::ACCEPTED).and(Ok(it))),
-            was_standalone: last_log::is_of_standalone(disk, layout)?,
+            was_standalone: last_log::record_is_standalone(disk, layout)?,
             is_superseded: match files.mismatch {
                 Some(_) => last_log::is_superseded(disk, layout, options.tree.keeping(values)),
                 None => Ok(false),
@@ -152,7 +152,7 @@ impl DataDir<'_> {
         {
             log::warn!("{truncation}");
         }
-        last_log::refresh(self.disk, self.layout, recovered.last_zxid, false)?;
+        last_log::refresh(self.disk, self.layout, recovered.last_zxid, Mode::Standalone)?;
         if counter_of(recovered.last_zxid.max(0)) > 0
             && self.newest_log()? == 0
             && !last_log::exists(self.disk, self.layout)
@@ -307,8 +307,8 @@ impl DataDir<'_> {
         let current = self.epoch(epoch::CURRENT)?;
         let accepted = self.epoch(epoch::ACCEPTED)?;
         let recovered = self.load_with(mark)?;
-        let was_standalone = last_log::is_standalone(disk, &dir, &self.layout.log_dir());
-        last_log::refresh(disk, self.layout, recovered.last_zxid, true)?;
+        let was_standalone = last_log::newest_log_is_standalone(disk, &dir, &self.layout.log_dir());
+        last_log::refresh(disk, self.layout, recovered.last_zxid, Mode::Member)?;
         let known = epoch_of(recovered.last_zxid).max(current.max(accepted).unwrap_or(0));
         // A standalone server's backup is of epoch 0, and unlike its directory has no logs.
         let is_backup = recovered.last_zxid > 0 && recovered.stats.log_files == 0;

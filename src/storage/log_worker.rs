@@ -21,7 +21,7 @@ use super::set_aside;
 use super::snap_store::{self, SnapshotFile, SnapshotOptions};
 use super::state::last_log::LogId;
 use super::state::watermark::WatermarkWriter;
-use super::state::{epoch_floor, last_log};
+use super::state::{Mode, epoch_floor, last_log};
 use super::txnlog::{Committed, LogOptions, TxnLog};
 use crate::tree::FrozenTree;
 use crate::wire::counter_of;
@@ -249,8 +249,8 @@ impl LogWorker {
         match self.log.take_new_log() {
             Some(log) if self.defers_records && self.has_record => self.unrecorded = Some(log),
             Some(log) => {
-                let is_member = self.watermark.has_file();
-                last_log::record(&*self.disk, &self.layout, log, self.log.is_synced(), is_member)?;
+                let mode = if self.watermark.has_file() { Mode::Member } else { Mode::Standalone };
+                last_log::record(&*self.disk, &self.layout, log, self.log.is_synced(), mode)?;
                 self.has_record = true;
             }
             None => {}

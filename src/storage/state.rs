@@ -12,3 +12,10 @@ pub(crate) mod restore_target;
 pub(super) mod standalone_run;
 pub(super) mod startup;
 pub(super) mod watermark;
+
+/// How a server uses its data directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Standalone,
+    Member,
+}

@@ -19,6 +19,7 @@
 
 use std::path::PathBuf;
 
+use super::Mode;
 use super::damage::Damage;
 use super::last_log::{Mismatch, Problem};
 use super::member_state::{self, MemberState};
@@ -30,12 +31,6 @@ use crate::wire::data_report::Condition;
 /// The files whose existence matters.
 pub(in crate::storage) const NAMES: [&str; 4] =
     [member_state::FILE_NAME, watermark::FILE_NAME, CURRENT, ACCEPTED];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) enum Mode {
-    Standalone,
-    Member,
-}
 
 /// What is on disk. An error counts only if a rule needs that file.
 pub(in crate::storage) struct Found {

@@ -89,7 +89,7 @@ pub(super) fn read_data_directory(
     }
     // Only the end of a run shows how much of it is committed, so the logs are read twice.
     let (runs, present) = find_runs(&history, own_session, listing)?;
-    let is_standalone = last_log::is_standalone(&RealDisk, &snap_dir, &log_dir);
+    let is_standalone = last_log::newest_log_is_standalone(&RealDisk, &snap_dir, &log_dir);
     let known = present.or(runs.last().map(|run| run.last).filter(|_| is_standalone));
     let mut logs = Logs::new(&history);
     for run in &runs {

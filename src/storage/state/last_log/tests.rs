@@ -8,7 +8,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::{DataTree, Values};
-use crate::wire::{Txn, TxnHeader, TxnRecord, code};
+use crate::wire::{Record as _, Txn, TxnHeader, TxnRecord, code};
 
 struct Server {
     disk: MemDisk,
@@ -186,6 +186,20 @@ fn another_program_may_purge_the_recorded_log() {
 }
 
 #[test]
+fn a_torn_snapshot_does_not_explain_a_missing_log() {
+    let server = Server::new();
+    server.run().unwrap();
+    let tree = server.open().unwrap().freeze();
+    let (disk, layout) = (&server.disk, &server.layout);
+    let saved = snap_store::save(disk, &layout.snap_dir(), &tree, server.options.snapshot).unwrap();
+    server.remove("/logs/version-2/log.1");
+    let problem = || check(disk, layout).unwrap().map(|it| it.problem);
+    assert_eq!(problem(), None);
+    disk.poke(&saved.path, saved.size as usize - 8, &[0; 8]);
+    assert_eq!(problem(), Some(Problem::MissingLog(1)));
+}
+
+#[test]
 fn an_unsynced_log_may_be_lost_but_not_its_directory() {
     let mut server = Server::new();
     server.log.force_sync = false;
@@ -281,8 +295,9 @@ fn a_restart_and_a_later_log_need_no_fsync() {
     let server = Server::new();
     server.run().unwrap();
     let before = server.disk.syncs();
-    refresh(&server.disk, &server.layout, 1, false).unwrap();
-    record(&server.disk, &server.layout, LogId { zxid: 2, checksum: 0 }, true, false).unwrap();
+    refresh(&server.disk, &server.layout, 1, Mode::Standalone).unwrap();
+    let log = LogId { zxid: 2, checksum: 0 };
+    record(&server.disk, &server.layout, log, true, Mode::Standalone).unwrap();
     assert_eq!(server.disk.syncs(), before);
 }
 

@@ -1,0 +1,220 @@
+//! Checks at startup that `dataLogDir` has the log that `lastLog` names. A server that started
+//! with another directory, such as an empty mount point, would silently lose the writes since its
+//! last snapshot. `startup.rs` decides what follows from a [`Mismatch`].
+
+use std::fmt;
+
+use super::{COPY_NAME, LogId, LogState, Record, copy_path, record_path};
+use crate::storage::disk::Disk;
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
+use crate::storage::log_reader::{LogCursor, log_files};
+use crate::storage::snap_store::{self, SnapshotFile};
+use crate::tree::LoadOptions;
+use crate::wire::{Reader, Record as _, TxnRecord};
+
+const ABSENT_NAME: &str = "lastLog.absent";
+
+/// How the directories contradict the record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Problem {
+    /// The logs lack the transaction with this zxid.
+    MissingLog(i64),
+    /// The logs have another transaction with this zxid.
+    ForeignLog(i64),
+    /// `dataLogDir` has been used, but `dataDir` has no snapshot.
+    MissingSnapshots,
+}
+
+/// Files that contradict the record.
+#[derive(Debug, Clone)]
+pub(crate) struct Mismatch {
+    pub problem: Problem,
+    /// The copy belongs to the record, so no directory is missing or another server's: the logs in
+    /// it were deleted or replaced.
+    pub has_own_dirs: bool,
+    layout: Layout,
+    /// Whether a snapshot has data that `ironkeeper recover` can keep.
+    is_recoverable: bool,
+    has_logs: bool,
+    /// The missing log is in `dataLogDir` itself, instead of its `version-2`.
+    pub is_misplaced: bool,
+}
+
+impl Mismatch {
+    /// The error of a server that has no peer to resync from.
+    pub fn as_refusal(&self) -> StorageError {
+        if self.is_misplaced {
+            return StorageError::Datadir(self.to_string());
+        }
+        let (setting, file) = match self.problem {
+            Problem::MissingSnapshots => ("dataDir", copy_path(&self.layout)),
+            _ => ("dataLogDir", record_path(&self.layout)),
+        };
+        let recover = if self.is_recoverable {
+            " If the log is lost, accept that with 'ironkeeper recover CONFIG'."
+        } else {
+            ""
+        };
+        let otherwise = match self.problem {
+            Problem::ForeignLog(_) => {
+                "If this log is the right one, the server has run without it: move away the \
+                 snapshots of those runs, and"
+            }
+            _ => "To start from the files as they are,",
+        };
+        let hint = match self.problem {
+            Problem::MissingLog(_) if self.has_logs => {
+                " If the server has run before this disk was mounted, the log is below the mount \
+                 point: unmount the disk, start and stop the server, and mount it again."
+            }
+            Problem::MissingLog(_) => {
+                " A container needs a volume for /datalog; ZOO_ALLOW_MISSING_LOGS=true starts it \
+                 without the writes since its last snapshot."
+            }
+            _ => "",
+        };
+        StorageError::Datadir(format!(
+            "{self}. Mount the right disk, or correct {setting}.{hint}{recover} \
+             {otherwise} delete {}",
+            file.display()
+        ))
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let snap_dir = self.layout.snap_dir();
+        let log_dir = self.layout.log_dir();
+        let snap_dir = snap_dir.display();
+        let log_dir = log_dir.display();
+        match self.problem {
+            Problem::MissingLog(zxid) if self.is_misplaced => write!(
+                f,
+                "Missing transaction log: log.{zxid:x} is in {}, but logs belong in its \
+                 subdirectory version-2. Before a start, move log.* and {COPY_NAME} to {log_dir}",
+                self.layout.data_log_dir.display()
+            ),
+            Problem::MissingLog(zxid) => write!(
+                f,
+                "Missing transaction log: the data in {snap_dir} had log.{zxid:x}, which is \
+                 missing or empty in {log_dir}"
+            ),
+            Problem::ForeignLog(zxid) => write!(
+                f,
+                "Foreign transaction log: transaction {zxid:#x} in {log_dir} is not the one that \
+                 was logged for the data in {snap_dir}"
+            ),
+            Problem::MissingSnapshots => write!(
+                f,
+                "Missing snapshots: a server has used {log_dir}, but {snap_dir} has no snapshot"
+            ),
+        }
+    }
+}
+
+/// Compares the directories with the record, and changes nothing.
+pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>> {
+    let copy = Record::read(disk, &copy_path(layout))?;
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    let record = Record::read(disk, &record_path(layout))?;
+    let is_one_dir = layout.snap_dir() == layout.log_dir();
+    let problem = match record {
+        Some(record) => check_log(disk, layout, record, copy)?,
+        None if copy.is_some() && snapshots.is_empty() && !is_one_dir => {
+            Some(Problem::MissingSnapshots)
+        }
+        None => None,
+    };
+    // A single directory without the copy once had a separate `dataLogDir`, and that setting is
+    // lost.
+    let has_own_dirs = record.zip(copy).is_some_and(|(it, copy)| is_one_dir || it.log == copy.log);
+    let is_recoverable = snapshots.iter().any(|file| file.zxid > 0);
+    let has_logs = !log_files(disk, &layout.log_dir())?.is_empty();
+    let is_in_parent = |zxid| disk.stat(&layout.data_log_dir.join(layout::log_name(zxid))).is_ok();
+    let is_misplaced = matches!(problem, Some(Problem::MissingLog(zxid)) if is_in_parent(zxid));
+    let layout = layout.clone();
+    Ok(problem.map(|problem| Mismatch {
+        problem,
+        has_own_dirs,
+        layout,
+        is_recoverable,
+        has_logs,
+        is_misplaced,
+    }))
+}
+
+/// Looks for the recorded log. Its absence is no problem if a purge or `forceSync=no` explains it.
+fn check_log(
+    disk: &dyn Disk,
+    layout: &Layout,
+    record: Record,
+    copy: Option<Record>,
+) -> Result<Option<Problem>> {
+    let log_dir = layout.log_dir();
+    let zxid = record.log.zxid;
+    match LogCursor::at(disk, &log_dir, zxid) {
+        Ok(Some(found)) if LogId::of(found.record()) == record.log => return Ok(None),
+        Ok(Some(_)) => return Ok(Some(Problem::ForeignLog(zxid))),
+        Ok(None) => {}
+        // Recovery reports an unreadable log if it needs that file.
+        Err(_) => return Ok(None),
+    }
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
+    let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
+    let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
+    // Another program writes later logs without updating either file.
+    let is_continued = may_be_own_dir && newest_log > Some(zxid);
+    // A torn snapshot has a zxid in its name too, but replaces no log.
+    let covers_log = |file: &SnapshotFile| file.zxid >= zxid && snap_store::is_whole(disk, file);
+    let is_purged = (is_own_dir || is_continued) && snapshots.iter().any(covers_log);
+    // A power failure can lose an unsynced log, but does not leave an unused directory.
+    let is_dir_used = copy.is_some() || newest_log.is_some();
+    let is_unsynced = record.state == LogState::Unsynced && is_dir_used;
+    Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))
+}
+
+/// Whether the server may start without the recorded log, because the snapshot of a clean stop has
+/// all its transactions. Any logs in `dataLogDir` must be this server's earlier ones: those that
+/// [`record_absent`] has named, or ones that end at an earlier snapshot, with its digest.
+pub(in crate::storage) fn is_superseded(
+    disk: &dyn Disk,
+    layout: &Layout,
+    tree: LoadOptions<'_>,
+) -> Result<bool> {
+    let Some(log) = LogId::superseded(disk, layout) else { return Ok(false) };
+    let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
+    if !snapshots.first().is_some_and(|it| it.zxid >= log.zxid && snap_store::is_whole(disk, it)) {
+        return Ok(false);
+    }
+    let Some(newest) = log_files(disk, &layout.log_dir())?.pop() else { return Ok(true) };
+    let mut cursor = LogCursor::over(&[newest], None);
+    let mut last = None;
+    while cursor.advance(disk)? {
+        last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
+    }
+    let Some(last) = last.filter(|txn| txn.header.zxid < log.zxid) else { return Ok(false) };
+    if has_absent_log_returned(disk, layout)? {
+        return Ok(true);
+    }
+    let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
+    let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
+    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|logged| logged.digest == tree.digest())))
+}
+
+/// Saves the record as `lastLog.absent` before a run without the recorded log. If the disk with
+/// that log is mounted again, this identifies it, even after a purge of the matching snapshot.
+pub(in crate::storage) fn record_absent(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    match Record::read(disk, &record_path(layout))? {
+        Some(record) if !has_absent_log_returned(disk, layout)? => {
+            record.write(disk, &layout.snap_dir().join(ABSENT_NAME), true)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn has_absent_log_returned(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let absent = Record::read(disk, &layout.snap_dir().join(ABSENT_NAME))?;
+    Ok(absent.is_some_and(|record| Some(record.log) == LogId::newest(disk, &layout.log_dir())))
+}
