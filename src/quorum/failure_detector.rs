@@ -350,8 +350,9 @@ impl LearnerMonitor {
             .then(|| (monitored.heartbeat(now, Some(lease)), monitored.offered_at))
     }
 
-    /// Whether a reply in a vote belongs to this link. It must not stand in for a dead link.
-    pub fn accepts_overtaking(&self, link: LinkId, offered_at: i64, timeouts: &Timeouts) -> bool {
+    /// Whether `link` is the one whose offer was sent at `offered_at`, and has not timed out. Only
+    /// then does a reply in a vote count, since it must not keep a dead link alive.
+    pub fn is_live_link(&self, link: LinkId, offered_at: i64, timeouts: &Timeouts) -> bool {
         self.links.get(&link).is_some_and(|it| it.offered_at == offered_at)
             && !self.has_timed_out(link, timeouts)
     }
@@ -457,8 +458,9 @@ impl MasterMonitor {
         HeartbeatReply { sent_at: clock.now, echo: heartbeat.sent_at }
     }
 
-    /// Whether a heartbeat in a vote belongs to this link. It must not stand in for a dead link.
-    pub fn accepts_overtaking(&self, offered_at: i64, timeouts: &Timeouts) -> bool {
+    /// Whether this link is the one whose offer was sent at `offered_at`, and has not timed out.
+    /// Only then does a heartbeat in a vote count, since it must not keep a dead link alive.
+    pub fn is_live_link(&self, offered_at: i64, timeouts: &Timeouts) -> bool {
         self.offered_at == Some(offered_at) && self.timed_out(timeouts).is_none()
     }
 

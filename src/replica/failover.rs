@@ -2,6 +2,7 @@
 
 mod activity_reports;
 mod heartbeats;
+mod overtaking;
 mod state;
 
 use std::collections::BTreeMap;

@@ -1,20 +1,31 @@
-//! Carries the activity of clients to the leader. A learner reports all recent activity when it
-//! joins, and new activity before each heartbeat reply. Its lease therefore also proves what the
-//! leader has received.
+//! Carries the activity of clients to the leader: step 1 of "Session expiry" in `PROTOCOL.md`.
 //!
-//! The zxid field of a reply has the lag of an observer master's horizon (`session/lease.rs`).
+//! A learner reports all recent activity when it joins, and new activity before each heartbeat
+//! reply. A link keeps that order, so a lease that a reply has renewed also proves that the leader
+//! has received the activity before that reply.
 
 use crate::quorum::leader::LinkId;
 use crate::quorum::observation::violation;
 use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::wire::QuorumPacket;
-use crate::wire::election::Notification;
-use crate::wire::heartbeat::{HeartbeatReply, OvertakingReply};
+use crate::wire::heartbeat::HeartbeatReply;
 use crate::wire::session_report::SessionReport;
 
+/// Encodes a heartbeat reply. `horizon_lag` is how far the sender's horizon for its own observers
+/// is behind, in ms. It travels in the packet's zxid field.
+pub(super) fn reply_packet(
+    reply: HeartbeatReply,
+    alert: Option<&str>,
+    horizon_lag: i64,
+) -> QuorumPacket {
+    QuorumPacket { zxid: horizon_lag, ..reply.to_packet(alert) }
+}
+
 impl Replica {
-    /// Inspects a learner's packet. Returns whether it was a report, which no core knows.
+    /// Handles a learner's packet if it is a session report: a leader applies it, and an observer
+    /// master relays it. Returns whether it was one. The caller must then keep it from the core,
+    /// which knows only Zab's packets.
     pub(in crate::replica) fn take_learner_report(
         &mut self,
         link: LinkId,
@@ -42,7 +53,7 @@ impl Replica {
         true
     }
 
-    /// What this server has for a leader that it joins.
+    /// The reports for a new leader: all recent activity, and the handover if this server has led.
     pub(in crate::replica) fn first_reports(&mut self, cx: Cx<'_>) -> Vec<SessionReport> {
         let activity = self.connections.activity.recent(cx.now.mono).collect();
         let mut reports = vec![SessionReport::Activity(activity)];
@@ -53,7 +64,7 @@ impl Replica {
         reports
     }
 
-    /// Answers a heartbeat, or the offer of them, after the activity since the last answer.
+    /// Reports the activity since the last reply, and then sends the reply to a heartbeat or offer.
     pub(super) fn answer_heartbeat(
         &mut self,
         reply: HeartbeatReply,
@@ -68,81 +79,24 @@ impl Replica {
         for packet in reports.iter().flat_map(SessionReport::to_packets) {
             out.send(following.link, &packet);
         }
-        let zxid = now - following.heartbeats.observer_horizon.at(now);
-        let packet = reply.to_packet(self.alert.as_deref());
-        out.send(following.link, &QuorumPacket { zxid, ..packet });
-    }
-
-    /// A reply that queues behind forwarded writes is repeated on the election connection, so that
-    /// this server keeps its lease. Any echo proves that the first reports have arrived.
-    pub(super) fn repeat_reply(
-        &mut self,
-        reply: HeartbeatReply,
-        echo: i64,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
-        let now = reply.sent_at;
-        let following = self.role.following();
-        following.heartbeats.reports.confirm(echo);
-        if let (Some(monitor), Some(failover)) =
-            (&mut following.heartbeats.master_monitor, &self.failover)
-            && failover.connectivity.reads_replies_in_votes(following.master)
-            && let Some(offered_at) = monitor.take_overtaking(echo, now)
-            && let Some(activity) = following.heartbeats.reports.merged(now)
-        {
-            let lag = now - following.heartbeats.observer_horizon.at(now);
-            following.heartbeats.overtaking_reply =
-                Some(OvertakingReply { offered_at, reply, lag, activity });
-            let master = following.master;
-            self.with_election(cx, out, |election, _, out| election.repeat_to(master, out));
-        }
-    }
-
-    pub(in crate::replica) fn attach_overtaking_reply(&mut self, to: i64, vote: &mut Notification) {
-        if let Role::Following(following) = &mut self.role
-            && following.master == to
-            && let Some(reply) = following.heartbeats.overtaking_reply.take()
-        {
-            reply.attach_to(vote);
-        }
-    }
-
-    /// Handles a reply in a vote as if it had arrived on the link.
-    pub(in crate::replica) fn on_overtaking_reply(
-        &mut self,
-        from: i64,
-        vote: &mut Notification,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
-        if let Some(OvertakingReply { offered_at, reply, lag, activity }) =
-            OvertakingReply::take_from(vote)
-            && let Some(link) = self.monitored_link_of(from)
-            && let (Some(monitor), Some(failover)) = (self.role.learner_monitor(), &self.failover)
-            && monitor.accepts_overtaking(link, offered_at, &failover.timeouts)
-        {
-            for packet in SessionReport::Activity(activity).to_packets() {
-                self.take_learner_report(link, &packet, cx, out);
-            }
-            // A vote has no alert, so the last one stays.
-            let packet = reply.to_packet(self.role.learner_monitor().and_then(|it| it.alert(link)));
-            self.monitor_learner(link, &QuorumPacket { zxid: lag, ..packet }, out);
-        }
+        let horizon_lag = now - following.heartbeats.observer_horizon.at(now);
+        out.send(following.link, &reply_packet(reply, self.alert.as_deref(), horizon_lag));
     }
 
     /// Records which activity the leader has received, after a heartbeat with this echo.
     pub(super) fn record_delivery(&mut self, echo: Option<i64>, now: i64) {
         let Some(lease) = self.lease() else { return };
         let following = self.role.following();
-        // The initial lease proves no delivery.
+        // A lease starts at the time of the sync, before the leader has received any report.
         if lease <= following.heartbeats.synced_at {
             return;
         }
         if following.master == following.leader {
             return self.connections.activity.set_delivered_before(lease);
         }
-        // An echo proves delivery to an observer master, and a lease after its arrival the relay.
+        // Behind an observer master, an echo proves only that the master has the activity before
+        // it. The master relays reports at once, ahead of its own next heartbeat reply. So the
+        // leader has them once the lease is later than the arrival of that echo here.
         following.heartbeats.unrelayed.extend(echo.map(|echo| (echo, now)));
         while let Some(&(echo, arrived_at)) = following.heartbeats.unrelayed.front()
             && arrived_at < lease

@@ -9,7 +9,6 @@ use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
 use crate::wire::QuorumPacket;
-use crate::wire::election::Notification;
 use crate::wire::heartbeat::{self, Heartbeat, HeartbeatReply};
 use crate::wire::peer_status::Phase;
 use crate::wire::quorum::packet::{self, HEARTBEAT};
@@ -144,7 +143,8 @@ impl Replica {
         if !monitor.is_overtaken(link, reply)
             && let (Some(echo), Some(horizon)) = (monitor.confirmed_at(link), self.role.horizon())
         {
-            horizon.advance(link, sid, (echo, packet.zxid), clock.now);
+            let horizon_lag = packet.zxid;
+            horizon.advance(link, sid, (echo, horizon_lag), clock.now);
             self.record_support(sid, true);
         }
         true
@@ -164,31 +164,7 @@ impl Replica {
         for (link, heartbeat) in monitor.heartbeats(self.lease(), clock) {
             out.send(link, &heartbeat.to_packet());
         }
-        for link in links {
-            if self.overtaking_heartbeat(link).is_some()
-                && let Some(sid) = self.learner_id(link)
-            {
-                self.with_election(cx, out, |election, _, out| election.repeat_to(sid, out));
-            }
-        }
-    }
-
-    pub(super) fn monitored_link_of(&self, learner: i64) -> Option<LinkId> {
-        self.monitored_links().find(|link| self.learner_id(*link) == Some(learner))
-    }
-
-    fn overtaking_heartbeat(&self, link: LinkId) -> Option<(Heartbeat, i64)> {
-        let timeouts = &self.failover.as_ref()?.timeouts;
-        self.role.learner_monitor()?.overtaking_heartbeat(link, self.lease()?, timeouts)
-    }
-
-    /// Heartbeats that queue behind transactions are repeated on the election connection, so that a
-    /// lagging learner keeps its lease.
-    pub(in crate::replica) fn attach_overtaking_heartbeat(&self, to: i64, vote: &mut Notification) {
-        let link = self.monitored_link_of(to);
-        if let Some((heartbeat, offered_at)) = link.and_then(|it| self.overtaking_heartbeat(it)) {
-            heartbeat.attach_to(offered_at, vote);
-        }
+        self.repeat_heartbeats(links, cx, out);
     }
 
     /// Renews the leader's lease, or steps down if too few followers are connected.
@@ -229,24 +205,7 @@ impl Replica {
         packet.kind == HEARTBEAT
     }
 
-    pub(in crate::replica) fn on_overtaking_heartbeat(
-        &mut self,
-        from: i64,
-        vote: &mut Notification,
-        cx: Cx<'_>,
-        out: &mut Outputs,
-    ) {
-        if let Some((heartbeat, offered_at)) = Heartbeat::take_from(vote)
-            && let (Role::Following(following), Some(failover)) = (&self.role, &self.failover)
-            && following.master == from
-            && let Some(monitor) = &following.heartbeats.master_monitor
-            && monitor.accepts_overtaking(offered_at, &failover.timeouts)
-        {
-            self.on_heartbeat(heartbeat, cx, out);
-        }
-    }
-
-    fn on_heartbeat(&mut self, mut heartbeat: Heartbeat, cx: Cx<'_>, out: &mut Outputs) {
+    pub(super) fn on_heartbeat(&mut self, mut heartbeat: Heartbeat, cx: Cx<'_>, out: &mut Outputs) {
         let clock = self.failover.as_ref().expect("heartbeats need fast failover").timeouts.clock();
         let following = self.role.following();
         if following.master != following.leader {
