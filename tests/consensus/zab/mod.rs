@@ -473,11 +473,26 @@ fn play(text: &str) -> String {
     played
 }
 
+/// The number of the first line in which two different texts differ, and that line in each.
+fn first_difference<'a>(expected: &'a str, actual: &'a str) -> (usize, &'a str, &'a str) {
+    let lines = |text: &'a str| text.split_inclusive('\n');
+    let equal = lines(expected).zip(lines(actual)).take_while(|(a, b)| a == b).count();
+    let line = |text| lines(text).nth(equal).unwrap_or("(the end)");
+    (equal + 1, line(expected), line(actual))
+}
+
+#[test]
+fn a_failed_script_shows_its_first_differing_line() {
+    assert_eq!(first_difference("a\nb\nc\n", "a\nx\ny\n"), (2, "b\n", "x\n"));
+    assert_eq!(first_difference("a\n", "a\nb\n"), (2, "(the end)", "b\n"));
+    assert_eq!(first_difference("a\nb\n", "a\n"), (2, "b\n", "(the end)"));
+}
+
 #[test]
 fn zab_scripts() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/consensus/zab");
     let mut scripts = 0;
-    let mut wrong = Vec::new();
+    let mut differences = Vec::new();
     for entry in fs::read_dir(&dir).expect("tests/consensus/zab") {
         let path = entry.expect("an entry").path();
         if path.extension().is_none_or(|e| e != "txt") {
@@ -489,9 +504,13 @@ fn zab_scripts() {
         if std::env::var("ZAB_WRITE").is_ok() {
             fs::write(&path, &played).expect("a writable script");
         } else if played != text {
-            wrong.push(format!("{}:\n{played}", path.display()));
+            let path = path.display();
+            println!("{path} now plays like this:\n{played}");
+            let (number, expected, actual) = first_difference(&text, &played);
+            differences
+                .push(format!("{path}:{number}:\nexpected {expected:?}\n     got {actual:?}"));
         }
     }
     assert!(scripts > 10, "{scripts} scripts in {}", dir.display());
-    assert!(wrong.is_empty(), "now plays like this:\n{}", wrong.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
