@@ -30,8 +30,9 @@ fn grow(deadline: i64, took: i64, limit: i64) -> i64 {
     limit.min(deadline + took.min(deadline))
 }
 
-/// The least heartbeat timeout while a snapshot is sent that elections have restarted so often. It
-/// begins below the lease, so that waiting for a failed leader disconnects no client.
+/// The least heartbeat timeout while a snapshot is being sent that elections have interrupted
+/// `restarts` times. Its first value is below the 2 s for which a lease lasts, so that waiting that
+/// long for a failed leader disconnects no client.
 pub(crate) fn snapshot_timeout(restarts: u32) -> i64 {
     restarts.checked_sub(1).map_or(0, |doublings| SNAPSHOT_MS << doublings.min(MAX_DOUBLINGS))
 }
@@ -42,7 +43,7 @@ impl Deadlines {
         Self { election: init_limit, ..Self::default() }
     }
 
-    /// An attempt that had this election timeout has failed after `took`.
+    /// Records that an attempt has failed after `took` ms, under this election timeout.
     pub fn record_failure(&mut self, took: i64, election_timeout: i64, init_limit: i64) {
         self.failures += 1;
         self.connect = grow(self.connect(), took, init_limit);
@@ -71,8 +72,9 @@ impl Deadlines {
         VOTE_WAIT_MS * self.failures
     }
 
-    /// How long a candidate stays out of the election if this attempt fails too, and it cannot
-    /// yield otherwise. Its followers need that time to give up, and to elect another.
+    /// Without fast failover: how long a candidate whose attempt fails now stays out of the next
+    /// election; 0 for its first failure. Its followers need that time to give up, and to elect
+    /// another server.
     pub fn absence(self, init_limit: i64) -> i64 {
         if self.failures > 0 { self.connect().min(init_limit) + CONNECT_MS } else { 0 }
     }

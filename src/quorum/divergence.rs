@@ -39,7 +39,8 @@ pub enum Remedy {
     GoOn,
 }
 
-/// A leadership that does not know an epoch in this server's log.
+/// A leadership that does not know an epoch in this server's log. Either its quorum has lost that
+/// epoch, or it is an earlier leader that is about to step down.
 #[derive(Debug)]
 struct Conflict {
     leadership: Leadership,
@@ -92,7 +93,8 @@ impl Divergence {
         remedy
     }
 
-    /// Whether a mismatch with this leader was found before, so that the tree has been reloaded.
+    /// Whether a mismatch with this leader was found before. A repeated digest mismatch is not in
+    /// memory only, since the first one has reloaded the tree.
     pub(crate) fn has_differed_from(&self, leader: i64) -> bool {
         self.shunned.contains_key(&leader)
     }
@@ -107,7 +109,8 @@ impl Divergence {
         self.requested_snapshot
     }
 
-    /// Whether a mismatch is unexplained, so that the next snapshot must not overwrite any file.
+    /// Whether a snapshot was requested after an inconclusive mismatch. The local history may be
+    /// the right one, so its files are set aside when that snapshot arrives.
     pub(crate) fn is_unexplained(&self) -> bool {
         self.requested_snapshot
     }
@@ -118,7 +121,7 @@ impl Divergence {
             && self.tried.is_none_or(|(_, last)| last != leadership)
     }
 
-    /// The leader's snapshot replaces the tree.
+    /// Records that the leader's snapshot has replaced the tree.
     pub(crate) fn snapshot_installed(&mut self, leadership: Leadership) {
         self.committed = 0;
         if std::mem::take(&mut self.requested_snapshot) || self.replaces_history {
@@ -138,8 +141,9 @@ impl Divergence {
         self.committed
     }
 
-    /// Whether a leader whose history ends at `zxid` lacks a committed transaction. One of its own
-    /// epoch proves nothing: it may not have applied that yet.
+    /// Whether a leader whose history ends at `zxid` lacks a transaction that this process has seen
+    /// committed. One from the leader's own epoch proves nothing: the leader may have committed it,
+    /// but not applied it yet.
     pub(crate) fn lacks_committed(&self, leadership: Leadership, zxid: i64) -> bool {
         self.committed > zxid.max(0) && epoch_of(self.committed) < leadership.epoch
     }

@@ -17,6 +17,7 @@ use crate::wire::heartbeat::{Heartbeat, HeartbeatReply};
 /// The latency allowance of a link whose round-trip time has not been measured yet.
 const INITIAL_ALLOWANCE: i64 = 1_000;
 const MAX_INTERVAL: i64 = 100;
+/// A longer gap between two replies of a learner means that its link had stalled.
 const STALL: i64 = 4 * MAX_INTERVAL;
 /// A link *lags* if its heartbeats take this long to return, which threatens the lease.
 const LAG: i64 = 750;
@@ -30,7 +31,7 @@ const SYNCS_PER_ELECTION: i64 = 4;
 const SYNCS_PER_WRITE: i64 = 6;
 const ROUND_TRIPS_PER_ELECTION: i64 = 6;
 
-/// The monotonic time, and the time for which this server has been running.
+/// The monotonic time, and the *running time*, which leaves out this server's own pauses.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Clock {
     pub now: i64,
@@ -44,10 +45,10 @@ pub(crate) struct Timeouts {
     /// `syncLimit`.
     max: i64,
     clock: Clock,
-    /// When this server recently gave up a role because of a timeout.
+    /// The recent times at which this server gave up a role because of a timeout.
     expired: VecDeque<i64>,
     election_cost: i64,
-    /// To the most distant voter.
+    /// The round-trip time to the most distant voter.
     round_trip: i64,
     deadlines: Deadlines,
 }
@@ -78,7 +79,8 @@ impl Timeouts {
         self.clock.running - since >= self.election_timeout()
     }
 
-    /// Whether a peer at this distance should have answered again since this running time.
+    /// Whether a peer with this round-trip time, last heard at the running time `since`, should
+    /// have answered again by now.
     pub fn is_overdue(&self, since: i64, round_trip: i64) -> bool {
         self.clock.running - since >= self.timeout(0) + 2 * round_trip.min(INITIAL_ALLOWANCE)
     }
@@ -96,7 +98,9 @@ impl Timeouts {
         self.deadlines = deadlines;
     }
 
-    /// Waiting for as long as an election takes costs at most twice the better of the two choices.
+    /// Sets the time that an election would take, which is a lower bound of the timeout. If a
+    /// silent peer gets that long to return, an outage lasts at most twice as long as with the
+    /// better choice between waiting and electing at once.
     pub fn set_election_cost(&mut self, cost: i64) {
         self.election_cost = cost;
     }
@@ -110,7 +114,8 @@ impl Timeouts {
         self.clock
     }
 
-    /// A monitoring server runs more than once in two intervals, so a longer gap is a pause.
+    /// Advances both clocks. A server that exchanges heartbeats is called at least once in two
+    /// intervals, so any more time than that is a pause, and is not added to the running time.
     pub fn advance(&mut self, now: i64) {
         self.clock.running += (now - self.clock.now).clamp(0, 2 * self.interval());
         self.clock.now = now;
@@ -125,7 +130,8 @@ impl Timeouts {
     pub fn timeout(&self, allowance: i64) -> i64 {
         let recent = self.expired.iter().filter(|at| self.clock.now - **at < BACKOFF_WINDOW);
         let base = recent.skip(FREE_TIMEOUTS).fold(self.base, |timeout, _| timeout + timeout / 4);
-        // Each of the two measurements can include a stall.
+        // `self.round_trip` and the link's allowance both measure latency, and a stall can inflate
+        // either, so the lower one counts.
         let round_trip = self.round_trip.min(allowance / 2);
         let cost = self.election_cost + ROUND_TRIPS_PER_ELECTION * round_trip;
         (base.max(cost) + allowance).min(self.max)
@@ -160,7 +166,8 @@ pub(crate) struct DiskMonitor {
 }
 
 impl DiskMonitor {
-    /// Takes the oldest pending write.
+    /// Records which write is the oldest pending one. If it has changed, the previous one is
+    /// complete, and its duration gives the latency.
     pub fn observe(&mut self, write: Option<DiskWrite>, now: i64) {
         let took = std::mem::replace(&mut self.pending_at, now) - self.started_at;
         if write != self.write {
@@ -174,8 +181,9 @@ impl DiskMonitor {
         }
     }
 
-    /// A single slow write counts only for the length of one election, since an idle server has no
-    /// later write to correct it.
+    /// The time that the fsyncs of an election would take, by the faster of the last two writes. A
+    /// single slow write counts too, but only for the length of one such election: an idle server
+    /// has no later write to correct the estimate.
     pub fn election_cost(&self, timeouts: &Timeouts) -> i64 {
         let [last, previous] = self.costs;
         let is_recent = self.pending_at - self.measured_at < last;
@@ -288,8 +296,9 @@ impl LearnerMonitor {
         self.links.get(&link)?.alert.as_deref()
     }
 
-    /// The first reply is answered at once, so that the learner gets a measured allowance. So is
-    /// the first after a stall, which renews the lease even if the link fails again soon.
+    /// Records a reply. Returns a heartbeat to send at once if it is the first reply, so that the
+    /// learner gets a measured allowance, or the first after a stall, so that the learner's lease
+    /// is renewed even if the link fails again soon.
     pub fn on_reply(
         &mut self,
         link: LinkId,
@@ -305,7 +314,7 @@ impl LearnerMonitor {
         if round_trip >= LAG {
             monitored.lagged_at = Some(clock.now);
         }
-        // Heartbeats and replies in votes overtake those on the link.
+        // A reply in a vote overtakes earlier ones on the link, so the times must not move back.
         let latest = monitored.latest.map_or(reply, |(last, _)| HeartbeatReply {
             sent_at: last.sent_at.max(reply.sent_at),
             echo: last.echo.max(reply.echo),
@@ -384,7 +393,8 @@ impl LearnerMonitor {
         Some(self.links.get(&link)?.latest?.0.echo)
     }
 
-    /// Whether the learner on this link has accepted the offer, or still has time to.
+    /// Whether heartbeats show if the learner on this link is alive: it has accepted the offer, or
+    /// still has time to.
     pub fn covers(&self, link: LinkId, timeouts: &Timeouts) -> bool {
         self.links.get(&link).is_some_and(|monitored| {
             monitored.latest.is_some()
@@ -421,8 +431,8 @@ pub(crate) struct MasterMonitor {
 }
 
 impl MasterMonitor {
-    /// The lease starts at `synced_at`: a client is served on this link only after a quorum has
-    /// confirmed a request that was sent later.
+    /// The lease starts at `synced_at`, without a heartbeat. That is safe because a client is
+    /// served on this link only after a quorum has confirmed a request that was sent later.
     pub fn new(synced_at: i64, clock: Clock) -> Self {
         Self {
             heard: clock.running,
@@ -450,7 +460,8 @@ impl MasterMonitor {
         self.allowance = heartbeat.allowance;
         self.offered_at.get_or_insert(heartbeat.sent_at);
         self.has_echo |= heartbeat.echo.is_some();
-        // The heartbeat was sent after the reply that it echoes.
+        // The master sent this heartbeat after the reply that it echoes. So `echo - age`, on this
+        // server's clock, is no later than the quorum's confirmation, whatever the network delay.
         if let (Some(echo), Some(age)) = (heartbeat.echo, heartbeat.lease_age) {
             self.confirmed_at = self.confirmed_at.max(echo.min(clock.now) - age);
         }
@@ -464,9 +475,10 @@ impl MasterMonitor {
         self.offered_at == Some(offered_at) && self.timed_out(timeouts).is_none()
     }
 
-    /// The time of the offer, if the link lags so that a reply is due in a vote as well.
+    /// Decides whether to repeat a reply in a vote now, because the last `echo` shows that the link
+    /// lags. If so, returns the time of the offer, which identifies the link.
     pub fn take_overtaking(&mut self, echo: i64, now: i64) -> Option<i64> {
-        // Repeats become rarer while they do not help, since they share the bandwidth.
+        // The longer the lag, the rarer the repeats: votes share the bandwidth with the link.
         let lag = now - echo;
         if self.lease().is_none() || lag < LAG || now - self.repeated_at < lag / 3 {
             return None;
@@ -493,9 +505,10 @@ impl MasterMonitor {
             .then_some(timeouts.clock.running - self.heard)
     }
 
-    /// Whether to send a keepalive now, since there was no heartbeat to answer. It may be queued
-    /// behind large proposals, or this server may not be reading the link. None is sent after
-    /// a timeout: the master would count a learner that cannot hear it towards its quorum.
+    /// Whether to send a keepalive now, because no heartbeat has arrived that this server could
+    /// answer. Heartbeats may be queued behind large proposals, or this server may not be reading
+    /// the link. No keepalive is sent after a timeout: the master would count towards its quorum a
+    /// learner that cannot hear it.
     pub fn take_keepalive(&mut self, timeouts: &Timeouts) -> bool {
         let is_due = timeouts.clock.now >= self.keepalive_at(timeouts);
         if is_due {

@@ -51,7 +51,8 @@ pub(crate) struct StoredMembership {
 pub(crate) enum Choice {
     /// The files. The data knows no later reconfiguration.
     Configured,
-    /// The files, although the data has the reconfiguration with this version.
+    /// The files, as the operator's edit, although the data has a reconfiguration with this
+    /// version.
     Edited(i64),
     /// The data, since the files are an earlier state.
     Stored(StoredMembership),
@@ -61,8 +62,8 @@ pub(crate) enum Choice {
     Removed(QuorumConfig),
 }
 
-/// The initial server lines lack voters of the stored membership, with which the data would have to
-/// be compared.
+/// The initial server lines lack these voters of the stored membership. An election without them
+/// could miss committed writes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct MissingVoters(Vec<i64>);
 
@@ -81,6 +82,7 @@ impl fmt::Display for MissingVoters {
 
 impl std::error::Error for MissingVoters {}
 
+/// Compares the configuration files with `last`, the latest membership in the data.
 pub(crate) fn choose(
     files: Configured<'_>,
     state: &MemberState,
@@ -107,23 +109,25 @@ pub(crate) fn choose(
     let is_listed = |config: &QuorumConfig| config.servers.contains_key(&files.my_id);
     let is_observer = files.committed.role_of(files.my_id) == PeerRole::Observer;
     let is_joining = is_observer && !is_listed(&last);
-    // Until its removal is committed, the previous membership may need its vote.
+    // Until this server's removal is committed, the previous membership may need its vote.
     let may_be_needed = !is_committed && previous.iter().any(is_listed);
     if !is_reconfiguration || is_joining && !may_be_needed {
         return Ok(Choice::Configured);
     }
     let is_earlier_state = if state.has_had(files.committed) {
-        // A copy can log a reconfiguration of the original after it has recorded its own lines.
+        // The files are in this server's history, but `last` may not be: a copy of the data can log
+        // a reconfiguration of the original ensemble after it has recorded its own lines.
         let is_own = state.has_had(&last)
             || shares_server(files.committed, &last)
             || continues_record(files, state, &last);
         is_own && !has_other_host(files, &last)
     } else {
-        // The record may have begun after the server's first start.
+        // The history may lack the files only because it began after the server's first start.
         let is_unknown = !state.history.is_complete_for(files.my_id);
         is_unknown && !may_be_superseded && may_precede(files, &last)
     };
-    // It has logged its own addition, which may need its vote, and then got a joiner's lines again.
+    // This server has logged its own addition, and has restarted with a joiner's lines. That
+    // reconfiguration may need its vote.
     let own = files.committed.servers.get(&files.my_id);
     let is_being_added = is_observer && !is_committed && own.is_some_and(|own| lists(&last, own));
     if !is_earlier_state && !is_being_added {
@@ -136,13 +140,16 @@ pub(crate) fn choose(
     Ok(if stored.configs().next().is_some() { Choice::Stored(stored) } else { Choice::Configured })
 }
 
-/// Java logs nothing when it starts with other server lines. `recover` records the membership.
+/// Whether Java has joined an epoch since the reconfiguration `version`, and so may have replaced
+/// it with the server lines, which it does not log. After `ironkeeper recover` that is not in
+/// doubt, since the command records the membership.
 fn may_be_superseded(version: i64, files: Configured<'_>, state: &MemberState) -> bool {
     files.committed.version == 0 && epoch_of(version) < state.foreign_epoch && !state.has_order()
 }
 
-/// The membership that `recover` and a restore record. It is the operator's choice, but initial
-/// lines are none, unless the data is from another address or Java has used them since.
+/// The membership that `recover` and a restore record. Normally the configuration files are the
+/// operator's choice. With `initialMembership` they do not say who is a member, so the stored
+/// membership stays, unless it has this server at another address or Java may have superseded it.
 pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> QuorumConfig {
     if files.is_initial
         && let Some(own) = files.committed.servers.get(&files.my_id)
@@ -156,9 +163,12 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
     files.committed.clone()
 }
 
-/// The version of the data's last membership, if this server starts with `lines` instead and must
-/// not vote under an earlier one; otherwise 0. Lines have no version, so any membership in a vote
-/// replaces them. They override the data only where the operator keeps a voter, as in a failback.
+/// For a server that starts with `lines` instead of the last membership in its data: the version
+/// below which a membership is outdated, so that the server must not vote under it. Lines have no
+/// version, so any membership in a vote replaces them, even one that the data has superseded.
+///
+/// Returns 0, which outdates none, if the data has no later membership. So it does if this server
+/// is a voter in both, since the lines are then the operator's edit, as in a failback.
 pub(crate) fn lowest_version_to_vote(
     my_id: i64,
     lines: &QuorumConfig,
@@ -172,10 +182,11 @@ pub(crate) fn lowest_version_to_vote(
     if version > lines.version && (was_removed || !is_voter(lines)) { version } else { 0 }
 }
 
-/// Whether a vote with this configuration comes from another ensemble. A pod of a copy can get an
-/// IP address that the original still dials, and the newer configuration would then merge the two.
-/// Only initial lines prove this: otherwise, members may know each other by different names.
-/// `admission.rs` uses this for peers that send no identity.
+/// Whether a vote with the configuration `theirs` comes from another ensemble. A pod of a cloned
+/// ensemble can get an IP address that the original still dials, and the newer configuration would
+/// then merge the two. Having no server in common proves that only with `initialMembership`:
+/// otherwise, members may know each other by different names. `admission.rs` uses this for peers
+/// that send no identity.
 pub(crate) fn is_foreign(
     own: Configured<'_>,
     has_data: bool,
@@ -210,7 +221,8 @@ impl StoredMembership {
     }
 }
 
-/// The data decides who is a member, and the server lines decide whether it has moved.
+/// With `initialMembership`, the data decides who is a member. The server lines only show whether
+/// this server has moved, and then supply the new addresses.
 fn with_initial_lines(
     files: Configured<'_>,
     stored: StoredMembership,
@@ -235,7 +247,8 @@ fn with_initial_lines(
     Ok(Choice::Removed(config))
 }
 
-/// The same voters elect the same history as the original ensemble would.
+/// Gives the stored members the addresses in `lines`. Every voter needs a line: only the same
+/// quorums are sure to elect a history with all committed writes.
 fn relocate(stored: &QuorumConfig, lines: &QuorumConfig) -> Result<QuorumConfig, MissingVoters> {
     let voters = stored.participants().map(|voter| voter.id);
     let missing: Vec<i64> = voters.filter(|id| !lines.servers.contains_key(id)).collect();
@@ -250,8 +263,9 @@ fn relocate(stored: &QuorumConfig, lines: &QuorumConfig) -> Result<QuorumConfig,
     Ok(QuorumConfig { version: 0, servers, hierarchy: stored.hierarchy.clone() })
 }
 
-/// The configurations in the member state and the later ones in the history, by version, and
-/// whether each is committed. `recover` and a restore leave the membership to the operator.
+/// The memberships in the member state and in the tree, by version, and whether each is committed.
+/// Those in the tree count only from the one under which the member last served, and not from
+/// before a `recover` or a restore, which leave the membership to the operator.
 fn stored_configs(
     state: &MemberState,
     tree: &DataTree,
@@ -264,7 +278,8 @@ fn stored_configs(
         config.version > state.config_version
             && epoch_of(config.version) >= state.config_epoch.max(state.epoch_floor)
     };
-    // A snapshot has no earlier configuration to fall back on.
+    // If the last membership came with a snapshot, and the files have only server lines, there is
+    // no committed one that it could be pending against.
     let is_only_one =
         is_static && tree.previous_config().is_none_or(|it| Some(it) == tree.config());
     let logged = [tree.previous_config(), tree.config()].into_iter().flatten().filter_map(parse);
@@ -277,15 +292,17 @@ fn stored_configs(
     logged.chain(copies.into_iter().flatten()).map(|it| (it.0.version, it)).collect()
 }
 
-/// Whether `stored` continues the recorded membership, in which this server had its present
-/// address. A snapshot can have a reconfiguration before the member state does.
+/// Whether `stored` shares a server with the membership in the member state, and that one has this
+/// server at its present address. A snapshot can have a reconfiguration before the member state
+/// does.
 fn continues_record(files: Configured<'_>, state: &MemberState, stored: &QuorumConfig) -> bool {
     let Some(own) = files.committed.servers.get(&files.my_id) else { return false };
     QuorumConfig::parse(&state.committed, true)
         .is_ok_and(|recorded| lists(&recorded, own) && shares_server(&recorded, stored))
 }
 
-/// A reconfiguration may have changed the ports of a server that stays on its host.
+/// Whether `stored` has this server on another host than the files do. Ports are ignored, since a
+/// reconfiguration may have changed them.
 fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     let [own, entry] = [files.committed, stored].map(|it| it.servers.get(&files.my_id));
     let (Some(own), Some(entry)) = (own, entry) else { return false };
@@ -295,8 +312,8 @@ fn has_other_host(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     !has_wildcard(own) && !entry.addresses.iter().any(is_own)
 }
 
-/// Whether the two have a server in common, and agree on this server's address. Reconfigurations
-/// may have replaced any other server.
+/// Whether the files can be an earlier state of `stored`: the two have a server in common, and
+/// agree on this server's address. Reconfigurations may have replaced any other server.
 fn may_precede(files: Configured<'_>, stored: &QuorumConfig) -> bool {
     let is_moved = match [files.committed, stored].map(|it| it.servers.get(&files.my_id)) {
         [Some(own), Some(entry)] => !has_wildcard(own) && !own.addresses.same_as(&entry.addresses),
@@ -309,6 +326,7 @@ fn shares_server(lines: &QuorumConfig, stored: &QuorumConfig) -> bool {
     lines.servers.values().any(|line| !has_wildcard(line) && lists(stored, line))
 }
 
+/// Whether `config` has this server, at the same addresses.
 pub(crate) fn lists(config: &QuorumConfig, server: &ServerSpec) -> bool {
     config.servers.get(&server.id).is_some_and(|entry| entry.addresses.same_as(&server.addresses))
 }

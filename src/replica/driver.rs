@@ -35,7 +35,7 @@ pub enum Input {
     Event(Event),
     /// Reads the replica, the tree and the time at one instant.
     Query(Query),
-    /// Names the successor, or leaves that to the leader. The reply is the successor.
+    /// Transfers leadership to this server ID, or to the best follower. The reply is the successor.
     TransferLeadership(Option<i64>, Reply<Result<i64, TransferError>>),
     /// The reply says whether the session exists.
     CloseSession(i64, Reply<Result<bool, CloseSessionError>>),
@@ -68,21 +68,23 @@ impl From<Event> for Input {
 
 /// Every effect of a replica. A host executes them in order.
 pub enum Output<'a> {
-    /// The log writes this after its earlier orders, and before the later ones. Every
-    /// acknowledgement waits for the log; a vote does not, since it promises nothing.
+    /// The log thread saves this after its earlier orders, and before the later ones. An
+    /// acknowledgement waits for the log, so it never precedes this state. A vote may, since it
+    /// promises nothing.
     SaveMemberState(&'a MemberState),
-    /// The log writes this in the same way.
+    /// The log thread saves this in the same order as the member state.
     SaveEnsembleId(StoredEnsemble),
-    /// For the election connections.
+    /// What the threads of the election connections need to apply the admission rules.
     Identities(Identities),
     /// Asks which process listens at the configured address of this member.
     QueryInstance(i64),
     /// Asks for a new read of the oracle, to confirm a leader.
     QueryOracle(OracleQuery),
     Link(LinkId, Vec<LinkCommand>),
-    /// The host drains these.
+    /// Orders for the log thread. The host must leave the vector empty.
     Log(&'a mut Vec<LogOrder>),
-    /// Precedes the closing of connections, since their clients reconnect at once.
+    /// Rejects new clients. It precedes the closing of connections, whose clients reconnect at
+    /// once.
     RefuseClients,
     /// Queues a message for an I/O thread. The tree may be locked for this and `RefuseClients`.
     Client(usize, Delivery),
@@ -352,7 +354,8 @@ fn send_under_lock(
     send_to_clients(replica, out, host);
 }
 
-/// Call after applying what is committed, which the end of a barrier promises.
+/// Call only after applying what is committed: once an I/O thread hears that a barrier has ended,
+/// it answers reads from the tree.
 fn send_to_clients(replica: &mut Replica, out: &mut Outputs, host: &mut impl Host) {
     if out.commands.iter().any(|command| matches!(command, Command::StopServing)) {
         host.execute(Output::RefuseClients, replica);

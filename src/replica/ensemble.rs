@@ -32,11 +32,11 @@ pub(super) struct Changes {
     pub queries: Vec<i64>,
 }
 
-/// The last question to a member's address.
+/// The last attempt to find out which process listens at a member's configured address.
 #[derive(Debug)]
 struct Query {
     address: u32,
-    /// The process whose vote has caused it.
+    /// The process whose vote has caused the attempt.
     instance: u64,
     /// Monotonic ms; `None` while it is in progress.
     answered_at: Option<i64>,
@@ -50,14 +50,17 @@ pub(super) struct Learner {
     has_history: bool,
 }
 
-/// The part that ends with a role.
+/// What this server knows about the identities of its master or its learners. It ends with the
+/// role.
 #[derive(Debug, Default)]
 pub(super) struct RoleIdentities {
     /// The epoch that this server leads, once a quorum has acknowledged it.
     pub epoch: Option<i64>,
     pub learners: BTreeMap<LinkId, Learner>,
     pub master: Option<Identity>,
-    /// The first and the last vote of each member with later data, until it syncs; monotonic ms.
+    /// On a leader, for the alert in `failback.rs`: the members whose data has served under a later
+    /// ensemble ID, with the times of their first and last vote; monotonic ms. An entry is removed
+    /// when that member syncs.
     later_data: BTreeMap<i64, [i64; 2]>,
 }
 
@@ -82,7 +85,8 @@ impl Recorded {
         }
     }
 
-    /// Java keeps no member state.
+    /// The committed and the pending membership. Java keeps no member state, so for its data this
+    /// is the one in the configuration znode.
     fn latest(&self) -> &[QuorumConfig] {
         if self.in_member_state.is_empty() {
             self.in_tree.as_slice()
@@ -104,9 +108,11 @@ pub(super) struct IdentityTracker {
     /// The data has served under other hostnames, which resolve to the same address.
     is_renamed: bool,
     queries: BTreeMap<i64, Query>,
-    /// The members that have a leader, and that this server may join. `None` has sent no identity.
+    /// The members that have a leader, and whose quorum this server may join, with their identities
+    /// if they have sent any.
     with_leader: BTreeMap<i64, Option<Identity>>,
-    /// The rejected process for each member's ID and reason; all other IDs share `None`.
+    /// Limits the warnings about rejected votes: the last rejected process for each server ID and
+    /// reason. All IDs that are not members share the key `None`, which bounds the table.
     rejected: BTreeMap<(Option<i64>, Reason), (u64, LogLimiter)>,
     /// The ensemble whose membership this server has taken from a vote, until it serves.
     membership_source: Option<EnsembleId>,
@@ -117,14 +123,17 @@ pub(super) struct IdentityTracker {
 impl IdentityTracker {
     pub fn new(sid: i64, instance: u64, stored: Option<StoredEnsemble>) -> Self {
         let ensemble = stored.map(|it| it.ensemble);
-        // Until `start`, so that the stored location stays.
+        // A server counts as moved until `start` decides. Otherwise `set_members` would overwrite
+        // the stored location, which that decision needs.
         let own = Identity { sid, instance, ensemble, is_moved: true, ..Identity::default() };
         Self { identities: Identities { own, ..Identities::default() }, stored, ..Self::default() }
     }
 
     /// Decides whether this server has moved, and whether its data is a copy.
-    /// `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
-    /// `was_standalone`: that program was this one, as a standalone server.
+    ///
+    /// - `is_in_doubt`: a restore or another program may have replaced the data that had the ID.
+    ///   The ID then counts as a proposal again.
+    /// - `was_standalone`: IronKeeper has run on this data as a standalone server.
     pub fn start(
         &mut self,
         membership: &Membership,
@@ -155,7 +164,8 @@ impl IdentityTracker {
             if is_moved {
                 stored.location.reconfig = i64::MAX;
             }
-            // Without its committed ID, data that records other hosts could win an election here.
+            // A copy keeps its committed ID, which makes it foreign. Without that, it could win an
+            // election in the ensemble on whose host it was put.
             let is_known_copy = was_standalone && self.own().is_copy && !served.is_empty();
             if is_in_doubt && !is_known_copy {
                 stored.ensemble = Ensemble { epoch: 0, is_committed: false, ..stored.ensemble };
@@ -165,7 +175,8 @@ impl IdentityTracker {
         self.publish();
     }
 
-    /// The memberships with which the data last served. An earlier start may have recorded others.
+    /// The memberships with which the data may last have served. A start that never served can have
+    /// recorded others since, so those that do not match the stored location are left out.
     fn served<'a>(&self, recorded: &'a Recorded) -> Vec<&'a QuorumConfig> {
         let mut served: Vec<_> = recorded.latest().iter().collect();
         if let Some(stored) = self.stored {
@@ -176,7 +187,8 @@ impl IdentityTracker {
         served
     }
 
-    /// Data without an ID belongs to the quorum that it serves in.
+    /// Call when this server begins to serve. Data without an ID now belongs to this quorum, so it
+    /// no longer counts as moved. Data with an ID does until it adopts the leader's.
     pub fn on_serving(&mut self) {
         self.membership_source = None;
         self.identities.own.is_moved &= self.stored.is_some();
@@ -243,7 +255,8 @@ impl IdentityTracker {
 
     // ---- peers -----------------------------------------------------------------------------
 
-    /// Finds out whether a peer that has another name for itself is at its configured address.
+    /// Asks which process listens at the peer's configured address, if the peer has another address
+    /// for itself. If it is the same process, this server reaches that peer.
     pub fn query(&mut self, peer: &Identity, now: i64) {
         let own = self.for_peer(peer.sid);
         let is_due = self.queries.get(&peer.sid).is_none_or(|last| {
@@ -277,8 +290,8 @@ impl IdentityTracker {
         }
     }
 
-    /// Whether a quorum that has a leader, and the ID of server `sid`, is at the configured
-    /// addresses.
+    /// Whether a quorum of this server's voters has a leader, and has the same ensemble ID as
+    /// server `sid`. This server may then join it, even if its own vote does not count there.
     fn has_found_quorum(&self, sid: i64, voters: &QuorumVerifier) -> bool {
         let Some(Some(peer)) = self.with_leader.get(&sid) else { return false };
         let id = |identity: &Identity| identity.ensemble.map(|it| it.id);
@@ -302,15 +315,16 @@ impl IdentityTracker {
         self.rejected.retain(|_, (instance, _)| *instance != peer.instance);
     }
 
-    /// Whether the peer belongs to the ensemble whose membership this server has taken. That may be
-    /// outdated, and list no server that still runs.
+    /// Whether the peer belongs to the ensemble from whose vote this server has its membership.
+    /// That membership may be old, and list no server that still runs.
     fn has_membership_of(&self, peer: &Identity) -> bool {
         let source = self.membership_source;
         source.is_some() && source == peer.committed_id() && !peer.is_copy
     }
 }
 
-/// Other observers are left out, so that adding one does not change the ensemble's ID.
+/// The lines of the voters and of this server. Other observers are left out, so that adding one
+/// does not change the ensemble's ID.
 fn location(config: &QuorumConfig, my_id: i64) -> Location {
     let counts = |it: &&ServerSpec| it.role == PeerRole::Participant || it.id == my_id;
     Location {
@@ -319,8 +333,9 @@ fn location(config: &QuorumConfig, my_id: i64) -> Location {
     }
 }
 
-/// The election addresses, before and after, that show whether this server's data is still on the
-/// same host: its own, or else those of the other voters, since a wildcard says nothing about that.
+/// Pairs of an election address in `served` and in `lines`, which show whether the data is still on
+/// the same host. They are this server's own addresses or, if those are wildcards, which show
+/// nothing, those of the voters.
 fn address_changes(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> Vec<[Address; 2]> {
     let addresses = |config: &QuorumConfig, sid| {
         let all = config.servers.get(&sid).into_iter().flat_map(|it| it.addresses.iter());
@@ -337,14 +352,15 @@ fn address_changes(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> V
     if own.is_empty() { served.participants().flat_map(|it| changes(it.id)).collect() } else { own }
 }
 
-/// Whether the data has served at this address. A sole survivor with a wildcard may have.
+/// Whether the data has served at this server's present address. If there is no address to compare,
+/// as for a sole voter with a wildcard, it may have.
 fn is_same_host(served: &QuorumConfig, lines: &QuorumConfig, my_id: i64) -> bool {
     let is_same = |[a, b]: &[Address; 2]| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
     let changes = address_changes(served, lines, my_id);
     served.servers.contains_key(&my_id) && (changes.is_empty() || changes.iter().any(is_same))
 }
 
-/// The same on every member.
+/// Unlike [`location`], this is the same on every member.
 fn voters_checksum(config: &QuorumConfig) -> u32 {
     checksum(config.servers.values().filter(|it| it.role == PeerRole::Participant))
 }

@@ -18,8 +18,7 @@ use crate::session::lease::{GRACE_MS, LEASE_MS};
 /// of the network from its own isolation, in which its clients are better off elsewhere.
 pub(super) const SEARCH_HOLD_MS: i64 = 4_000;
 
-/// Present on an ensemble member unless fast failover is disabled. A *legacy* server is one without
-/// fast failover: Java, an earlier release, or one on which it is disabled.
+/// Present on an ensemble member unless fast failover is disabled.
 pub(super) struct Failover {
     pub timeouts: Timeouts,
     pub connectivity: Connectivity,
@@ -82,8 +81,8 @@ impl Failover {
         if has_unknown || self.has_legacy_server() { GRACE_MS + self.sync_limit_ms } else { 0 }
     }
 
-    /// When a hold that began at `since` ends at the latest. Java gives up its clients when it has
-    /// not heard from a leader for `syncLimit`.
+    /// When a hold that began at `since` ends at the latest. Without a new leader, the limit counts
+    /// from the old `lease`, as Java gives up its clients `syncLimit` after it last heard a leader.
     pub fn hold_deadline(&self, since: i64, lease: i64, has_found_leader: bool) -> i64 {
         let limit = self.sync_limit_ms.max(LEASE_MS);
         if has_found_leader { since + limit } else { lease + limit }

@@ -1,6 +1,6 @@
-//! The node as follower or observer: carries out what [`LearnerCore`] puts out, and passes its
-//! clients' writes on to the leader.
-//! Java: `FollowerZooKeeperServer`, `ObserverZooKeeperServer`, `LearnerZooKeeperServer`.
+//! The replica as a follower or observer: executes the outputs of [`LearnerCore`], and forwards its
+//! clients' writes to the leader. Java: `FollowerZooKeeperServer`, `ObserverZooKeeperServer`,
+//! `LearnerZooKeeperServer`.
 
 pub(super) mod state;
 
@@ -43,7 +43,7 @@ impl Replica {
             out.random,
         );
         let Some(master) = master else {
-            // Its configuration is later than ours; the next notification brings it.
+            // The leader has a later configuration than this server, which the next vote brings.
             log::error!("Couldn't find the leader with id = {leader} in the configuration");
             return self.start_looking(cx, out);
         };
@@ -116,11 +116,13 @@ impl Replica {
             last_logged: match recovering {
                 Some(abstention) => abstention.zxid(),
                 None if !self.sync.needs_snapshot() => self.log.last_zxid(),
-                // The leader has all that is here, and its epoch may need this server.
+                // Zxid 0 requests the snapshot, but hides from the leader that this log may be
+                // ahead. So this server counts for the epoch only if the vote has shown that it is
+                // not.
                 None if elected_with >= Some((self.epochs.current(), self.log.last_zxid())) => 0,
                 None => Abstention::Total.zxid(),
             },
-            // What is given up holds this server back no more.
+            // A history that this server gives up must not make it reject a leader that lacks it.
             last_zxid: if gives_up { 0 } else { self.log.last_zxid() },
             needs_snapshot: recovering.is_some()
                 || self.sync.needs_snapshot()
@@ -143,7 +145,7 @@ impl Replica {
                 let snap = QuorumPacket::bare(packet::SNAP, zxid);
                 following.with_core(|core, core_out| core.packet(snap, cx.now.mono, core_out));
             }
-            // Nothing was asked.
+            // A learner requests no search on the link to its master.
             LinkEvent::LogSearched(_) => {}
             LinkEvent::Progress => self.on_leader_progress(cx, out),
             LinkEvent::Closed { reason } => {
@@ -152,8 +154,8 @@ impl Replica {
         }
     }
 
-    /// One packet after the other, each with all that comes of it: one may end the role, and the
-    /// core must not have taken what follows it.
+    /// Handles each packet and all its outputs before the next. One of them may end the role, and
+    /// the core must then not have seen the later packets.
     fn on_leader_packets(&mut self, packets: Vec<QuorumPacket>, cx: Cx<'_>, out: &mut Outputs) {
         if let Some(core) = &self.role.following().core {
             core.prefetch(packets.iter().filter(|packet| packet.kind == packet::COMMIT).count());
@@ -196,7 +198,7 @@ impl Replica {
         }
     }
 
-    /// Carries out what the core has put out, and what that makes it put out.
+    /// Executes the core's outputs, including those that they cause in turn.
     pub(super) fn run_learner(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         loop {
             let Role::Following(following) = &mut self.role else { return };
@@ -230,7 +232,8 @@ impl Replica {
             LearnerOutput::SetAcceptedEpoch(epoch) => {
                 EpochTracker::write_accepted(epoch, &mut self.log, out)
             }
-            // Its ACK of NEWLEADER would count towards a quorum, so the history must be durable.
+            // An observer that is about to become a voter: its ACK of NEWLEADER would count towards
+            // a quorum, so its history must be durable.
             LearnerOutput::SetCurrentEpoch(_) if self.log.has_unlogged() && is_promoted() => {
                 following.doubts_memory = true;
                 self.step_down("an observer that becomes a voter needs a log", out);
@@ -288,7 +291,8 @@ impl Replica {
         let following = self.role.following();
         if let Some(core) = following.core.as_ref().filter(|core| core.leader_reuses_zxids()) {
             self.sync.reject_epoch(core.epoch(), self.now);
-            // This server lacks transactions below its last zxid, so it must not vote with that.
+            // The leader has reused zxids that this server has passed already. Its last zxid
+            // overstates its history, so it must not vote with that.
             if following.serves() {
                 self.mark_damaged();
             }
@@ -296,8 +300,9 @@ impl Replica {
         self.step_down(reason, out);
     }
 
-    /// The configuration is saved first, so that a restart honours every proposal that this server
-    /// acknowledges: a server without a dynamic configuration file ignores a saved proposal.
+    /// Makes `epoch` the current one. The committed configuration is saved first: a server without
+    /// a dynamic configuration file would ignore, at its next start, a proposed one that it has
+    /// acknowledged.
     fn join_epoch(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         if self.activate_synced(epoch, cx, out) {
             self.keep_adopted(out);
@@ -324,6 +329,8 @@ impl Replica {
         }
     }
 
+    /// Executes a TRUNC, or requests a snapshot instead if the truncation is impossible, or could
+    /// destroy the last copy of a write.
     fn truncate(&mut self, zxid: i64, logs: bool, cx: Cx<'_>, out: &mut Outputs) {
         if self.has_served_apart() {
             // Only a SNAP sets the whole history aside, from which the operator can restore it.
@@ -362,7 +369,7 @@ impl Replica {
         self.role.following().with_core(|core, core_out| core.tree_ready(core_out));
     }
 
-    /// An observer gets what is committed, and no proposals.
+    /// Updates the metrics of proposals. An observer receives none.
     fn count_proposal(&self, observer: bool, txn: &[u8], now: Now) {
         if !observer {
             self.metrics.learner_proposal_received_count.add(1);
@@ -371,7 +378,7 @@ impl Replica {
         }
     }
 
-    /// A transaction is committed: it is to be applied, and passed on to observers.
+    /// Queues a committed transaction to be applied, and relays it to this server's observers.
     fn on_committed(&mut self, record: TxnRecord, bytes: Arc<[u8]>, cx: Cx<'_>, out: &mut Outputs) {
         let following = self.role.following();
         self.metrics.learner_commit_received_count.add(1);
@@ -398,7 +405,7 @@ impl Replica {
         self.as_observer_master(cx, out, |core, o| core.committed(zxid, bytes, reconfig, o));
     }
 
-    /// The leader's word on a session that came to this server, or to an observer of it.
+    /// Handles the leader's answer to a REVALIDATE of this server or of one of its observers.
     fn on_revalidated(&mut self, session: i64, valid: bool, cx: Cx<'_>, out: &mut Outputs) {
         let following = self.role.following();
         match following.forwarded.revalidations.pop_front() {
@@ -443,7 +450,7 @@ impl Replica {
         self.commits.replace_tree(tree, CommittedLog::new(self.settings.commit_log_count));
     }
 
-    /// The tree in memory has been replaced by what the core wanted.
+    /// Continues after a snapshot, a reload or a restore has replaced the tree in memory.
     pub(super) fn on_tree_replaced(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         // A reload gives zxid −1 if the files are damaged.
         if cx.db.tree.last_zxid() == -1 && !self.recovery.is(Condition::New) {
@@ -473,7 +480,7 @@ impl Replica {
         if self.recovery.is_recovering() {
             return self.step_down("this server must resync before it can serve", out);
         }
-        // What is committed and not applied yet will tell the tracker itself.
+        // Committed transactions that are not applied yet update the tracker when they are.
         let sessions = self.learner_sessions(self.settings.local_sessions, cx);
         let following = self.role.following();
         assert!(!following.serves(), "epoch {epoch:#x} is joined twice");
@@ -481,8 +488,8 @@ impl Replica {
         following.heartbeats.on_synced(cx.now.mono);
         let epoch_before = following.epoch_before;
         self.divergence.known();
-        // What the leader has sent may end with an older one: a configuration need not be in force
-        // by a transaction that this server gets.
+        // The configuration znode may be older than the committed configuration, which can arrive
+        // without its transaction.
         self.show_config(cx);
         if !self.membership.is_kept() {
             self.keep_committed(out);

@@ -27,7 +27,7 @@ use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::outbox::IoOutbox;
 use crate::wire::{Txn, TxnDigest, TxnHeader, code, epoch_of};
 
-/// The leadership under which connections were served.
+/// The leadership under which the held connections were last served.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tenure {
     pub epoch: i64,
@@ -38,8 +38,9 @@ pub(super) struct Tenure {
 }
 
 impl Tenure {
-    /// Whether conditions 1 and 2 hold under the leader of `epoch`. `epoch_before` is the last one
-    /// that it had joined, if known: an epoch in between might not have logged session moves.
+    /// Whether conditions 1 and 2 hold under the leader of `epoch`. `epoch_before` is the last
+    /// epoch that this leader had joined, if known. No epoch may lie in between, since its leader
+    /// might not have logged session moves.
     fn may_resume_in(self, epoch: i64, epoch_before: Option<i64>, is_direct: bool) -> bool {
         if epoch == self.epoch {
             return self.is_direct && is_direct;
@@ -48,6 +49,7 @@ impl Tenure {
     }
 }
 
+/// The state of the held connections, from the end of one role until they resume under the next.
 pub(super) struct Hold {
     /// Monotonic ms.
     pub since: i64,

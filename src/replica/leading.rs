@@ -1,5 +1,5 @@
-//! The node as leader: carries out what [`LeaderCore`] puts out, with the history it owns.
-//! Java: `LeaderZooKeeperServer`, and the server half of `Leader`.
+//! The replica as the leader: executes the outputs of [`LeaderCore`], and supplies the history for
+//! its learners. Java: `LeaderZooKeeperServer`, and the server half of `Leader`.
 
 pub(super) mod state;
 
@@ -133,8 +133,8 @@ impl Replica {
         }
     }
 
-    /// One packet after the other, each with all that comes of it: a SYNC must not be answered
-    /// by what a later ACK has committed.
+    /// Handles each packet and all its outputs before the next. Otherwise the answer to a `sync`
+    /// could follow commits that only a later ACK has caused.
     fn on_learner_packets(
         &mut self,
         link: LinkId,
@@ -167,7 +167,7 @@ impl Replica {
         }
     }
 
-    /// Carries out what the core has put out, and what that makes it put out.
+    /// Executes the core's outputs, including those that they cause in turn.
     pub(super) fn run_leader(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         loop {
             let Role::Leading(leading) = &mut self.role else { return };
@@ -198,8 +198,9 @@ impl Replica {
             LeaderOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
             LeaderOutput::Close { link, reason } => close_learner(link, &reason, out),
             LeaderOutput::SetAcceptedEpoch(epoch) => {
-                // Not before a quorum has connected: truncating applied transactions, after a
-                // failed candidacy, would close the held connections.
+                // The uncommitted end of the log is applied only now that a quorum has connected.
+                // If this candidacy fails, applied transactions may have to be truncated, which
+                // closes the held connections.
                 self.apply_uncommitted(i64::MAX, out);
                 EpochTracker::write_accepted(epoch, &mut self.log, out);
             }
@@ -223,7 +224,9 @@ impl Replica {
             LeaderOutput::Request { link, observer, session, cxid, op, body, ids } => {
                 let Role::Leading(leading) = &mut self.role else { return };
                 leading.authority.iter_mut().for_each(|a| a.sessions.renew(session, cx.now.mono));
-                // The learner submits these again, and a `sync` must not overtake a write.
+                // This leader is handing over, so it drops the request, which the learner submits
+                // to the next leader. It drops a `sync` too, or that would overtake a dropped
+                // write.
                 if !leading.may_propose() {
                     return;
                 }
@@ -245,17 +248,18 @@ impl Replica {
         }
     }
 
-    /// A quorum stands behind this server: from here on it decides.
+    /// A quorum has acknowledged NEWLEADER, so this server begins to propose and to serve.
     fn established(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         assert!(
             self.commits.unapplied().next().is_none(),
             "established with commits that are not applied"
         );
-        // What is here is the history now.
+        // This server's history is now the ensemble's, so any doubt about it is void.
         self.sync.clear_snapshot_need();
         self.divergence = Divergence::default();
         let Role::Leading(leading) = &mut self.role else { return };
-        // A new log file costs about as many fsyncs as the election did. Held writes come first.
+        // A new leader takes a snapshot, which begins a log file. That costs about as many fsyncs
+        // as the election did, so it is postponed until the held writes have had their turn.
         let delay = if self.hold.is_some() { 3 * (cx.now.mono - leading.started) } else { 0 };
         self.snapshots.force_at(cx.now.mono + delay);
         assert!(leading.authority.is_none(), "epoch {epoch:#x} is established twice");
@@ -321,7 +325,8 @@ impl Replica {
         }
     }
 
-    /// Lets the link look into the logs on disk for a learner who lacks more than memory has.
+    /// Has the link's thread search the logs on disk, if a learner whose last zxid is `peer` lacks
+    /// more than the recent transactions in memory.
     pub(super) fn find_history(&mut self, link: LinkId, peer: i64, cx: Cx<'_>, out: &mut Outputs) {
         let ring = self.commits.recent();
         let first = match ring.is_empty() {
@@ -347,9 +352,9 @@ impl Replica {
         }
     }
 
-    /// Queues what a learner lacks. The history is the ring and, behind
-    /// it, what is committed and waits for [`Replica::commit`] (Java's `toBeApplied`); ahead of it,
-    /// what was found on disk.
+    /// Queues the DIFF, TRUNC or SNAP for a learner. The history to send from is, oldest first:
+    /// what was found on disk, the ring of recently applied transactions, and the committed ones
+    /// that wait for [`Replica::commit`] (Java's `toBeApplied`).
     pub(super) fn synchronize(
         &mut self,
         link: LinkId,
@@ -404,8 +409,8 @@ impl Replica {
                 Observation::SnapshotSync { learner: sid }.report();
                 let mut tree = cx.db.tree.freeze();
                 if !peer.undoes {
-                    // A Java learner keeps its log, and replays at its next start what in it is
-                    // later than the snapshot.
+                    // A Java learner keeps its log, and at its next start would replay any
+                    // transactions in it that are later than the snapshot.
                     tree.set_last_zxid(last.max(peer.last));
                 }
                 out.link(link, LinkCommand::Snapshot(tree));
@@ -421,9 +426,9 @@ impl Replica {
     }
 }
 
-/// What a learner is told of the tree here, so that it finds out whether it has the same
-/// history: the digest where what it is sent begins or, if that is not known any more, at the
-/// end. A Java learner does not ask for it.
+/// The digest to send with DIFF or TRUNC, by which the learner checks that it has the same history.
+/// It is that of the last common transaction or, if that is no longer known, of the last one that
+/// is sent. A Java learner gets none.
 fn state_to_compare(
     (peer, disk): (LearnerLog, Option<OnDisk>),
     plan: SyncPlan,
@@ -452,8 +457,8 @@ fn state_to_compare(
 }
 
 impl Role {
-    /// Whether a learner may be synchronised now; else its link is closed before anything is sent:
-    /// a Java observer that hears of a NEWLEADER first ends its process.
+    /// Whether a learner may be synced now. If not, its link is closed before anything is sent,
+    /// because a Java observer exits if NEWLEADER arrives without a sync.
     fn begin_sync(&mut self, link: LinkId, kind: SyncKind, out: &mut Outputs) -> bool {
         let begun = match self {
             Self::Leading(leading) => leading.core.begin_sync(link, kind, &mut leading.out),
@@ -473,8 +478,8 @@ fn forwarded_path(packet: &QuorumPacket) -> Option<&[u8]> {
     path_of(request.op, request.body)
 }
 
-/// Whether an acknowledgement of a proposal says nothing that the next one does not say, too: a
-/// learner logs in order.
+/// Whether both packets acknowledge proposals, and `next` implies the first. A learner logs in
+/// order.
 fn is_superseded(packet: &QuorumPacket, next: &QuorumPacket) -> bool {
     (packet.kind, next.kind) == (packet::ACK, packet::ACK)
         && counter_of(packet.zxid) != 0

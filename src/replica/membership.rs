@@ -13,8 +13,9 @@ use crate::quorum::{JointVerifier, QuorumVerifier};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Membership {
     pub committed: Arc<QuorumConfig>,
+    /// The last proposed configuration, or the committed one if none is pending.
     pub last_seen: Arc<QuorumConfig>,
-    /// The version kept on disk as the one in force.
+    /// The version that is saved as the committed one, or queued to be.
     pub kept: i64,
     /// The leader that a reconfiguration or a transfer appointed, until this server takes its role.
     pub appointed: Option<i64>,
@@ -31,7 +32,7 @@ pub(super) struct Membership {
 impl Membership {
     pub fn new(settings: &QuorumSettings) -> Self {
         let committed = Arc::clone(&settings.config);
-        // What a crash has left of an earlier one would pass for a reconfiguration under way.
+        // A crash can leave the file of a proposal that is committed or superseded by now.
         let is_later = |seen: &&Arc<QuorumConfig>| seen.version > committed.version;
         let last_seen = settings.last_seen.as_ref().filter(is_later).unwrap_or(&committed);
         Self {
@@ -50,7 +51,7 @@ impl Membership {
         &self.committed
     }
 
-    /// Whether the one in force is kept on disk as such, or ordered to be.
+    /// Whether the committed configuration is saved, or queued to be.
     pub fn is_kept(&self) -> bool {
         self.kept >= self.committed.version
     }
@@ -88,7 +89,7 @@ impl Membership {
     }
 }
 
-/// What prep asks about the ensemble, when a client wants to change it.
+/// What the prep stage needs to know to check a `reconfig` request.
 pub(super) struct EnsembleView<'a> {
     pub membership: &'a Membership,
     pub leader: &'a LeaderCore,
@@ -104,7 +105,8 @@ impl crate::pipeline::prep::Ensemble for EnsembleView<'_> {
     }
 
     fn is_quorum_synced(&self, config: &QuorumConfig) -> bool {
-        // No server would activate it. A peer can announce a version beyond the current zxid.
+        // Servers ignore a configuration that is not later than the committed one. That can happen,
+        // since a vote can have brought a version beyond the current zxid.
         if config.version <= self.committed_version() {
             return false;
         }

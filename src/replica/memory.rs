@@ -1,5 +1,5 @@
-//! The replica's part of the memory limit: its caches, its use, and replacing a tree that does not
-//! fit twice.
+//! The replica's part of the memory limit: it sizes the caches, reports their use, and replaces a
+//! tree that does not fit into memory twice.
 //!
 //! A large tree loses its data while a SNAP or a reload builds its replacement. A sample of its
 //! stats stays, which is all that divergence detection and the AdminServer's access checks read.

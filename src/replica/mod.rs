@@ -91,9 +91,9 @@ pub mod internals {
 /// The time, given with every event. Both in ms.
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
-    /// Of a clock that never jumps: time-outs.
+    /// Monotonic, for timeouts.
     pub mono: i64,
-    /// Since 1970: what transactions are stamped with.
+    /// Since 1970, for the timestamps of transactions.
     pub wall: i64,
 }
 
@@ -104,7 +104,7 @@ pub struct Cx<'a> {
     pub now: Now,
 }
 
-/// What recovery found, to start from.
+/// What a server has loaded from its disk.
 pub struct Boot {
     pub accepted_epoch: i64,
     pub current_epoch: i64,
@@ -113,7 +113,7 @@ pub struct Boot {
     pub newest_snapshot: i64,
     /// The last transactions replayed.
     pub recent: CommittedLog,
-    /// What the files replay to is not what they were written from: something is missing.
+    /// The files are known to lack transactions, so a member starts as damaged.
     pub has_hole: bool,
 }
 
@@ -183,7 +183,7 @@ struct Looking {
 }
 
 impl Replica {
-    /// A server that has just recovered what its disk has. [`Replica::start`] sets it going.
+    /// A replica with the state that was loaded from disk. It has no role until [`Replica::start`].
     pub fn new(
         settings: ReplicaSettings,
         metrics: Arc<ServerMetrics>,
@@ -233,8 +233,10 @@ impl Replica {
                 out.commands.push(Command::Serve { read_only: false });
             }
             Some(_) => {
-                // A Java leader serves the membership in its snapshot. New or restored data must
-                // not have one before it has served, since that records where it belongs.
+                // The first snapshot must replace one without a membership: if Java later leads
+                // with this data, it serves the membership in the snapshot. New or restored data
+                // gets none before it has served, since a membership records where the data
+                // belongs.
                 if cx.db.tree.config().is_none_or(str::is_empty) {
                     self.snapshots.mark_outdated();
                 }
@@ -254,7 +256,7 @@ impl Replica {
             Event::LogDone { token } => self.on_log_done(token, cx, out),
             Event::Reloaded { tree, recent } => {
                 self.log.reload_done();
-                // Only what was loaded last is what the disk has now.
+                // If another reload is pending, the disk has changed since this tree was loaded.
                 if !self.log.is_reloading() {
                     self.commits.replace_tree(tree, recent);
                 }
@@ -298,7 +300,7 @@ impl Replica {
         }
     }
 
-    /// Call after the last event of a batch: tells the log where to report.
+    /// Call after the last event of a batch. Orders the flush of what the batch has appended.
     pub fn end_batch(&mut self, out: &mut Outputs) {
         if self.log.flush_if_needed(out)
             && let Role::Following(following) = &mut self.role
@@ -383,7 +385,8 @@ impl Replica {
             (LogMark::CurrentEpoch(epoch), _) => {
                 self.epochs.current_is_durable(epoch);
                 self.on_epoch_joined();
-                // A member that a crash would leave recovering must not count towards the quorum.
+                // NEWLEADER is acknowledged only once the member state is durable too. Otherwise a
+                // crash would leave a member that has counted towards the quorum recovering.
                 match self.recovery.is_saved() || self.role.is_vacant() {
                     true => self.on_mark(LogMark::Joined, cx, out),
                     false => self.log.mark_next_flush(LogMark::Joined),
@@ -419,12 +422,13 @@ impl Replica {
         }
     }
 
-    /// Whether so much waits for the log that this server is to take no more than it has to.
+    /// Whether the log's backlog exceeds its limit, so that the host must apply backpressure.
     pub fn is_behind(&self) -> bool {
         self.log.is_behind()
     }
 
-    /// Carries out, in order, what the role's core has put out; never from within itself.
+    /// Executes the outputs of the role's core, in order. The handler of an output must not call
+    /// this, or later outputs would overtake earlier ones.
     fn run_role(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         match &self.role {
             Role::Leading(_) => self.run_leader(cx, out),
@@ -552,11 +556,13 @@ impl Replica {
         }
     }
 
-    /// Begins a new file of the log, and a snapshot of what is before it, when enough has happened
-    /// since the last one, or when this server begins. Only while serving: then all that is
-    /// applied is committed. A snapshot with more in it, written late, would bring back what the
-    /// next leader has cut off meanwhile (ZOOKEEPER-4837). Nor by who keeps no log: there would be
-    /// a hole before it. [`Replica::repair_without_leader`] is the one exception.
+    /// Rolls the log and takes a snapshot, if one is due or forced.
+    ///
+    /// That happens only while this server serves, because all that it has applied is then
+    /// committed. A snapshot with uncommitted transactions could complete after the next leader has
+    /// truncated them, and would bring them back (ZOOKEEPER-4837).
+    /// [`Replica::repair_without_leader`] is the one exception. An observer that keeps no log takes
+    /// no snapshot either, since its files would have a gap before it.
     fn maybe_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
         if !self.role_serves() || self.recovery.is_recovering() {
             self.snapshots.suspend();
@@ -589,8 +595,8 @@ impl Replica {
         }
     }
 
-    /// Takes the snapshot that is wanted as soon as the tree has what it is to end with: it and the
-    /// newest log have everything between them.
+    /// Starts the scheduled snapshot once the tree has reached the zxid at which the log was
+    /// rolled. That snapshot and the newest log then hold the whole history.
     fn take_snapshot(&mut self, tree: &DataTree, out: &mut Outputs) {
         if self.snapshots.start_scheduled(tree, out) {
             assert!(!self.recovery.is_recovering(), "a snapshot of a recovering member");

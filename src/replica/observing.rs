@@ -1,6 +1,7 @@
-//! Whom an observer learns from, and when it asks. Where followers are observer masters, it tries
-//! one after the other, in an order of its own, and the leader when none of them serves it;
-//! elsewhere the leader. Java: `QuorumPeer.findLearnerMaster`, `Observer.waitForReconnectDelay`.
+//! Chooses a learner's master, and when to connect to it. With `observerMasterPort`, an observer
+//! tries the followers in rounds of random order, and the leader if none of them serves it.
+//! Otherwise the master is the leader. Java: `QuorumPeer.findLearnerMaster`,
+//! `Observer.waitForReconnectDelay`.
 
 mod observer_master;
 
@@ -8,7 +9,7 @@ use super::membership::Membership;
 use super::settings::ReplicaSettings;
 use crate::config::PeerAddress;
 
-/// Whom to learn from.
+/// The server to sync from.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Master {
     pub sid: i64,
@@ -17,23 +18,23 @@ pub(super) struct Master {
     pub delay: i64,
 }
 
-/// A follower serves observers only once it is synchronised itself, so a round may be in vain. The
-/// leader, whose load the followers are to take, has its turn at the end of every third round only.
+/// An observer tries the leader only at the end of every third round. A round can fail just because
+/// the followers have not synced yet, and they are meant to spare the leader this load.
 const ROUNDS_TO_LEADER: u32 = 3;
 
-/// The servers that an observer tries one after the other, round by round.
+/// An observer's progress through the possible masters.
 #[derive(Debug, Default)]
 pub(super) struct MasterChoice {
-    /// Those of this round that are left, the next one last; `None` is the leader.
+    /// The servers that are left in this round, the next one last; `None` is the leader.
     untried: Vec<Option<i64>>,
     /// Rounds begun since this observer was served last.
     rounds: u32,
-    /// Whom this observer learned from last.
+    /// The master that last served this observer.
     last: Option<i64>,
 }
 
 impl MasterChoice {
-    /// Whom to learn from under this leader; `None` if the configuration does not have it.
+    /// The master to try next under this leader; `None` if the configuration does not have it.
     pub fn find_master(
         &mut self,
         leader: i64,
@@ -42,7 +43,8 @@ impl MasterChoice {
         membership: &Membership,
         random: u64,
     ) -> Option<Master> {
-        // A leader needs an observer that is about to vote, and no follower serves without it.
+        // An observer that is about to become a voter connects to the leader, which may need it for
+        // a quorum. No follower would serve it until then.
         let is_promoted = membership.is_proposed_voter(settings.my_id);
         let settings = settings.observers;
         let port = settings.master_port.filter(|_| observer && !is_promoted);
@@ -62,7 +64,7 @@ impl MasterChoice {
         Some(Master { sid: leader, addresses, delay })
     }
 
-    /// The next one: one of these followers, or `None` for the leader.
+    /// The next server to try: one of these followers, or `None` for the leader.
     fn next(&mut self, followers: &[i64], random: u64) -> Option<i64> {
         loop {
             match self.untried.pop() {
@@ -77,25 +79,25 @@ impl MasterChoice {
         self.rounds += 1;
         let mut round = followers.to_vec();
         shuffle(&mut round, random);
-        // Whom it has lost just now it asks at last.
+        // The master that has just been lost is tried last.
         round.sort_by_key(|sid| Some(*sid) != self.last);
         let leader = round.is_empty() || self.rounds.is_multiple_of(ROUNDS_TO_LEADER);
         self.untried = leader.then_some(None).into_iter().collect();
         self.untried.extend(round.into_iter().map(Some));
     }
 
-    /// Whether the next one begins a round after one in vain.
+    /// Whether a round has failed, and the next attempt begins another.
     fn begins_again(&self) -> bool {
         self.untried.is_empty() && self.rounds > 0
     }
 
-    /// The server that was tried serves this observer.
+    /// Records that `master` serves this observer.
     pub fn found(&mut self, master: i64) {
         *self = Self { last: Some(master), ..Self::default() };
     }
 }
 
-/// Orders anew by a random number: Fisher and Yates.
+/// A Fisher-Yates shuffle.
 fn shuffle(list: &mut [i64], mut random: u64) {
     for n in (1..list.len()).rev() {
         let choices = n as u64 + 1;
@@ -104,7 +106,7 @@ fn shuffle(list: &mut [i64], mut random: u64) {
     }
 }
 
-/// A random part of a delay, ms.
+/// A random delay below `most_ms`.
 pub(super) fn some_of(most_ms: i64, random: u64) -> i64 {
     if most_ms > 0 { (random % most_ms as u64) as i64 } else { 0 }
 }

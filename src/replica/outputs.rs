@@ -1,5 +1,5 @@
-//! What a node wants done, as data: the shell (or the simulator) does it, in order, and decides
-//! nothing.
+//! The released part of a replica's outputs; `driver.rs` has the whole. The host executes them in
+//! order, and decides nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::wire::quorum::QuorumPacket;
 /// The outputs of a batch of events.
 #[derive(Debug)]
 pub struct Outputs {
-    /// To the I/O threads. Delivered before the write lock is let go.
+    /// To the I/O threads. The host delivers them before it releases the tree's write lock.
     pub io: IoOutbox,
     /// To the log, in this order.
     pub log: Vec<LogOrder>,
     /// To peers, each link's in this order.
     pub links: BTreeMap<LinkId, Vec<LinkCommand>>,
     pub commands: Vec<Command>,
-    /// A fresh random number, given by the shell with every batch.
+    /// A random number, which the host renews for each batch.
     pub random: u64,
 }
 
@@ -62,7 +62,7 @@ impl Outputs {
     }
 }
 
-/// Lets a learner go.
+/// Closes the link to a learner, and logs why.
 pub(super) fn close_learner(link: LinkId, reason: &str, out: &mut Outputs) {
     log::warn!("Closing connection to learner: link {link}: {reason}");
     out.link(link, LinkCommand::Close);
@@ -75,13 +75,13 @@ pub(super) fn reuse<T>(drained: Vec<T>, queue: &mut Vec<T>) {
     }
 }
 
-/// An order to the log thread. Orders are carried out one after the other.
+/// An order to the log thread, which executes them in sequence.
 #[derive(Debug)]
 pub enum LogOrder {
     /// Reported by [`super::Event::LogDone`] with the command's token.
     Do(LogCommand),
-    /// Encoded packets for a link, once all before is durable: nobody need be woken to send an
-    /// ACK. That they are sent the node hears of with the next event.
+    /// Encoded packets that the log thread sends once all earlier orders are durable, so that an
+    /// ACK need not wait for the commit thread.
     Send { link: LinkId, bytes: Vec<u8> },
     /// Load the tree from disk: [`super::Event::Reloaded`].
     Reload,
@@ -92,12 +92,12 @@ pub enum LogOrder {
 pub enum LinkCommand {
     /// Encoded packets.
     Bytes(Vec<u8>),
-    /// PROPOSAL and COMMIT for each of these, which may be much: what is in memory is not copied
-    /// before the peer takes it, and does not count as waiting for it.
+    /// PROPOSAL and COMMIT for each of these transactions. They are shared with the recent ones in
+    /// memory until they are written, so they do not count towards the link's queue limit.
     Transactions(Vec<(i64, Arc<[u8]>)>),
     /// SNAP, the tree, the signature.
     Snapshot(FrozenTree),
-    /// Look whether the logs have what a learner lacks: [`super::LinkEvent::LogSearched`].
+    /// Searches the logs for what a learner lacks. The result is [`super::LinkEvent::LogSearched`].
     SearchLog(Wanted),
     /// PROPOSAL and COMMIT for every logged transaction with `after` < zxid ≤ `upto`.
     LogRange {
@@ -107,14 +107,14 @@ pub enum LinkCommand {
     Close,
 }
 
-/// Everything else.
+/// An output that is not for a link, the log or a client connection.
 #[derive(Debug)]
 pub enum Command {
-    /// Let clients in.
+    /// Accept clients.
     Serve {
         read_only: bool,
     },
-    /// Keep clients out; those who are in have been told.
+    /// Reject new clients. Other outputs close or hold the open connections.
     StopServing,
     /// Accept learners on this port only, or on none.
     ListenForLearners(Option<LearnerPort>),
@@ -124,23 +124,23 @@ pub enum Command {
         link: LinkId,
         addresses: Vec<PeerAddress>,
     },
-    /// Talk to these servers; those that are only in the second may come to be members.
+    /// Keep election connections to the servers of both configurations.
     SetMembers {
         committed: Arc<QuorumConfig>,
         last_seen: Arc<QuorumConfig>,
     },
-    /// Clients are to connect here from now on. Those who are in stay.
+    /// Accept clients at this address from now on. Open connections stay.
     ListenForClients(Address),
     SendVote {
         to: i64,
         notification: Notification,
     },
     TakeSnapshot(FrozenTree),
-    /// Likewise, and tell who waits for the file.
+    /// Take a snapshot, and pass its file to the requester.
     SaveFor(FrozenTree, SnapshotFor),
-    /// Tells somebody who waits that everything before this is carried out.
+    /// Run this callback, once all earlier commands are executed.
     Answer(Inspection),
-    /// What the server is now, for whoever asks.
+    /// Publish the server's role, for monitoring.
     Report(RoleReport),
 }
 
@@ -153,13 +153,13 @@ pub enum LearnerPort {
     ObserverMaster(u16),
 }
 
-/// What is told about a server's role: `srvr`'s Mode, `mntr`'s peer state.
+/// A server's role as monitoring shows it: `srvr`'s Mode, and `mntr`'s peer state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoleReport {
     /// standalone, leader, follower, observer; empty while there is none.
     pub mode: &'static str,
     /// Java's ZAB state: election, discovery, synchronization, broadcast.
     pub zab_state: &'static str,
-    /// Whom this server learns from: the leader, or an observer master. A leader's own id.
+    /// This server's master, or a leader's own ID.
     pub leader: Option<i64>,
 }

@@ -31,7 +31,7 @@ pub(super) enum LogMark {
     },
     AcceptedEpoch(i64),
     CurrentEpoch(i64),
-    /// The member state that joining an epoch has changed.
+    /// The change of the member state that joining an epoch has caused.
     Joined,
     MemberState,
     EnsembleId,
@@ -110,7 +110,7 @@ impl LogTracker {
 
     /// The oldest pending command, unless its duration says nothing about the disk's latency.
     pub fn current_write(&self) -> Option<DiskWrite> {
-        // The ID is written together with an epoch, whose duration must still be measured.
+        // The ensemble ID is skipped: it is written together with an epoch, whose duration counts.
         let oldest = self.pending.iter().find(|(_, mark)| *mark != LogMark::EnsembleId);
         let (token, mark) = oldest.filter(|_| !self.is_reloading())?;
         let syncs = match mark {

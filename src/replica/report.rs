@@ -1,5 +1,4 @@
-//! What a node tells about itself when somebody asks (`mntr`, `conf`, `dump`), and what it counts
-//! for that.
+//! What a replica reports to monitoring (`mntr`, `conf`, `dump`), and the metrics that it counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +19,17 @@ pub struct ReplicaReport {
     pub quorum_size: Option<usize>,
     /// Observers that are synchronised with this server, a leader or an observer master.
     pub synced_observers: Option<usize>,
-    /// Their ids.
+    /// The IDs of those observers.
     pub observers: Vec<i64>,
-    /// Other voters to whom there is no connection for elections, and why if that is known.
+    /// The voters without an election connection, each with the cause if it is known.
     pub unreachable: Vec<(i64, Option<UnreachableCause>)>,
-    /// In force; of a member of an ensemble.
+    /// The committed configuration; `None` for a standalone server.
     pub membership: Option<Arc<QuorumConfig>>,
-    /// Who leads, as far as this server knows.
+    /// The leader, as far as this server knows.
     pub leader: Option<i64>,
-    /// The learners of a leader; whom a learner learns from.
+    /// A leader's learners, or a learner's master.
     pub contacts: Vec<Contact>,
-    /// Of a leader that serves.
+    /// Present on an established leader.
     pub learners: Option<LearnerReport>,
 }
 
@@ -51,7 +50,7 @@ pub struct LearnerReport {
     pub pending_syncs: usize,
     /// Transactions that the epoch has left.
     pub zxids_left: u32,
-    /// When this server began to lead, on the node's clock, ms.
+    /// When this server began to lead, monotonic ms.
     pub leading_since: i64,
 }
 
@@ -146,7 +145,7 @@ impl Replica {
         })
     }
 
-    /// Counts, when one has begun or ended to be synchronised in some way, how many are being so.
+    /// Samples the number of running syncs of a kind, if one has just begun or ended.
     pub(super) fn count_syncing(&self, begun_or_ended: Option<SyncKind>) {
         let Some(kind) = begun_or_ended else { return };
         let running = match &self.role {
@@ -161,8 +160,8 @@ impl Replica {
         counts.add(running as i64);
     }
 
-    /// Counts how long a follower took to acknowledge a proposal, if no quorum was quicker, and
-    /// what it has still to acknowledge.
+    /// Samples a follower's unacknowledged proposals, and the latency of this ACK unless the
+    /// proposal is committed already.
     pub(super) fn count_ack(&self, link: LinkId, zxid: i64, now: Now) {
         let Role::Leading(leading) = &self.role else { return };
         let Some(Contact { sid, log: Some((_, behind)), .. }) = leading.core.contact(link) else {
@@ -187,7 +186,7 @@ impl Replica {
         }
     }
 
-    /// The membership in force.
+    /// The committed configuration.
     pub fn membership(&self) -> Arc<QuorumConfig> {
         Arc::clone(self.membership.committed())
     }
@@ -198,8 +197,8 @@ impl Replica {
     }
 }
 
-/// Counts how long ago a transaction was made. The leader's clock may be ahead of ours: such a time
-/// says nothing. Java: `Request.logLatency`.
+/// Samples the age of a transaction. A negative age, from a leader whose clock is ahead, is
+/// ignored. Java: `Request.logLatency`.
 pub(super) fn count_latency(latency: &Summary, made_at: i64, now: Now) {
     if (0..=now.wall).contains(&made_at) {
         latency.add(now.wall - made_at);

@@ -113,7 +113,8 @@ impl PendingRequests {
     pub fn take_write(&mut self, txn: &TxnHeader) -> Option<ReplyTo> {
         let session = txn.client_id;
         let to = self.oldest(session)?.request()?;
-        // A leader accepts a close from any connection, and an expiry has a valid xid.
+        // A closeSession answers only a closeSession, whatever its xid: it may come from another
+        // connection, or from the session's expiry.
         let is_foreign_close = txn.op == code::CLOSE_SESSION && to.op != txn.op;
         if to.op == code::SYNC || to.xid != txn.cxid || is_foreign_close {
             return None;

@@ -168,7 +168,8 @@ impl Connections {
         if let Some(moves) = self.barriers.remove(&(session, conn))
             && let Some(connection) = self.by_session.get_mut(&session).filter(|it| it.id == conn)
         {
-            // One move is this connection's own. A record does not say which.
+            // One of the logged moves is this connection's own. They look alike, so any further one
+            // may be later.
             connection.has_moved = moves > 1;
             self.barrier_changes.insert(conn, false);
         }

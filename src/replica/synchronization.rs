@@ -74,7 +74,8 @@ impl SyncState {
         if core.is_receiving_snapshot() { earlier.count() as u32 } else { 0 }
     }
 
-    /// The leader may be repaired, so a rejection expires. Each retry costs a snapshot and can set
+    /// Refuses for a while to follow the leader of `epoch`, which reuses zxids. The rejection
+    /// expires, since the operator may repair that leader. Each retry costs a snapshot and can set
     /// files aside, so the interval doubles without a limit.
     pub fn reject_epoch(&mut self, epoch: i64, now: i64) {
         let previous = self.rejection.filter(|it| it.epoch == epoch);

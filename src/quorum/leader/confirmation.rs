@@ -5,8 +5,8 @@
 //! One round is in flight at a time, and covers every request that arrived before it was sent. The
 //! commit of a later proposal confirms a request just as well.
 //!
-//! An oracle confirms a round too, if it says yes after the round was sent: it does not let the
-//! other of two voters lead alone at the same time. An earlier answer may predate that leader.
+//! An oracle (`oraclePath`) lets only one of two voters lead alone at a time, so its yes confirms a
+//! round too. It must be read after the round was sent: an earlier yes may predate another leader.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,7 +15,8 @@ use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::Record;
 use crate::wire::quorum::{QuorumPacket, Revalidated, packet};
 
-/// Invariant: `confirmed <= sent <= wanted <= sent + 1`, and `replies` is sorted by zxid.
+/// The numbers are those of rounds. Invariants: `confirmed <= sent <= wanted <= sent + 1`, and
+/// `replies` is sorted by zxid.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     wanted: i64,
@@ -66,7 +67,8 @@ impl Confirmations {
         self.release_while(out, |reply, _| reply.zxid < zxid);
     }
 
-    /// Sends the replies that need no commit. A learner matches revalidations by their order.
+    /// Sends the replies whose `sufficient_round` is confirmed. A learner matches revalidations by
+    /// their order, so none may overtake an earlier one on its link.
     fn release_confirmed(&mut self, out: &mut Vec<LeaderOutput>) {
         let mut blocked = BTreeSet::new();
         self.replies.retain(|PendingReply { sufficient_round, link, packet, .. }| {

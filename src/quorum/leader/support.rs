@@ -19,7 +19,8 @@ impl LeaderCore {
         self.pending.is_some() || !self.may_commit
     }
 
-    /// Whether the followers, and this server if it counts, are a quorum without `is_lost` links.
+    /// Whether the followers whose links are not lost are a quorum, with this server if
+    /// `counts_self`.
     pub(crate) fn has_quorum_without(
         &self,
         now: i64,
@@ -35,9 +36,10 @@ impl LeaderCore {
         })
     }
 
-    /// Call before a link ends. Steps down if its follower has timed out, and those that still
-    /// answer are no quorum. They would otherwise reconnect one at a time, and each would count
-    /// for another `initLimit`, although the new link may carry nothing but the handshake.
+    /// Call before a link ends. Steps down if the follower on that link has timed out, and the
+    /// followers that still answer are no quorum. Otherwise the silent ones could keep this leader
+    /// in office by reconnecting one at a time: each new link counts for `initLimit`, even if it
+    /// carries nothing but the handshake.
     pub(crate) fn review_answers(&mut self, link: LinkId, now: i64, out: &mut Vec<LeaderOutput>) {
         // A follower can reach `syncLimit` slightly before its leader does.
         let limit = self.settings.tick_ms * self.settings.sync_limit * 9 / 10;
@@ -61,7 +63,8 @@ impl LeaderCore {
         self.has_timed_out
     }
 
-    /// Since when the learner has been sent all that it needs for its next answer, if it has.
+    /// Since when this leader has been waiting for the learner: the start of its sync, or its last
+    /// answer. `None` before its sync begins.
     pub(crate) fn awaited_since(&self, sid: i64) -> Option<i64> {
         let learner = &self.learners[&self.link_of(sid)?];
         match learner.stage {

@@ -16,16 +16,18 @@ use crate::wire::identity::Identity;
 use crate::wire::peer_status::{PeerStatus, Phase};
 use crate::wire::quorum::{QuorumPacket, packet};
 
-/// How much of a vote may be used.
+/// How much of a vote the election may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::replica) enum Admission {
     Whole,
-    /// The sender is no member. It gets an answer, since it may be joining or observing.
+    /// The vote without its configuration. The sender has no line here, but gets an answer, since
+    /// it may be a joiner or an observer.
     WithoutMembership,
     Rejected,
 }
 
-/// What the sender's vote, or its notice, shows to an empty server.
+/// What a vote or a notice tells an empty server about its sender. `None` if the sender has no
+/// committed ensemble ID.
 fn holder_of(
     peer: &Identity,
     vote: &Notification,
@@ -33,8 +35,9 @@ fn holder_of(
     now: i64,
 ) -> Option<Holder> {
     let report = DataReport::take_from(&mut vote.clone());
-    // Releases up to 0.7.0 show a candidacy only with fast failover. Their leaders enter the new
-    // epoch before they sync their followers.
+    // Releases up to 0.7.0 do not report `awaits_quorum`. With fast failover, their status shows
+    // that they do not serve yet, and a current epoch above the vote's shows that a quorum has
+    // connected nevertheless.
     let seems_to_await_quorum = || {
         let status = PeerStatus::take_from(&mut vote.clone());
         status.is_some_and(|it| it.phase == Phase::Electing)
@@ -128,8 +131,9 @@ impl Replica {
         if is_vote && !own.lists_peer() {
             return Admission::WithoutMembership;
         }
-        // The sender may join once a quorum has answered. If an open connection keeps it out, the
-        // answer goes there, and shows whether that connection is still alive.
+        // A rejected sender can join a quorum that has a leader, so it gets this server's vote. If
+        // it was refused because a connection with its ID is open, the vote goes to that
+        // connection, and the write shows whether it is dead.
         if is_looking && (self.role_serves() || !is_vote) {
             self.repeat_vote_to(from, cx, out);
         }
@@ -146,9 +150,10 @@ impl Replica {
             || self.is_recovered_by(own, vote)
     }
 
-    /// Whether this server is empty, and the operator has run `recover` on the sender. If that peer
-    /// was added later, nothing else can tell this server about it. It must list a quorum of this
-    /// server's voters at the same addresses, so one wrong line in another ensemble is not enough.
+    /// Whether this server is empty, and the sender has a recovery order and a later membership. If
+    /// the sender was added after this server's lines were written, no listed voter may be left to
+    /// say so. Its membership must list a quorum of this server's voters at the same addresses, so
+    /// that one wrong line in another ensemble is not enough.
     fn is_recovered_by(&self, own: &Identity, vote: &Notification) -> bool {
         let condition = || DataReport::take_from(&mut vote.clone()).map(|it| it.condition);
         let lists_our_quorum = |theirs: QuorumConfig| {
@@ -257,7 +262,8 @@ impl Replica {
         self.with_election(cx, out, |election, _, outputs| election.repeat_to(sid, outputs));
     }
 
-    /// Inspects a learner's packet. Returns whether the core must not see it.
+    /// Handles the identity in a learner's packet, if it has one, and admits or rejects the
+    /// learner. Returns whether the core must not see the packet.
     pub(in crate::replica) fn identify_learner(
         &mut self,
         link: LinkId,
@@ -320,8 +326,9 @@ impl Replica {
         }
     }
 
-    /// Call after LEADERINFO, unless this server has refused to join. Only a master with a quorum
-    /// admits foreign data, and that data must not be continued by a DIFF or silently replaced.
+    /// Resyncs if this server's data belongs to another ensemble than its master's. A DIFF must not
+    /// continue such data, and a SNAP must not replace it without setting it aside. Call after
+    /// LEADERINFO: a master sends that to a foreign learner only if it has a quorum without it.
     pub(in crate::replica) fn resync_if_foreign(&mut self, out: &mut Outputs) {
         let Some(master) = self.identity.as_ref().and_then(|it| it.role.master) else { return };
         if let Some(own) = self.identity_for(master.sid).filter(|own| own.is_foreign_to(&master))

@@ -57,14 +57,15 @@ impl Replica {
         let state = self.recovery.state();
         let recorded = Recorded::of(state, tree);
         let is_in_doubt = self.recovery.is(Condition::New) || state.foreign_epoch > 0;
-        // Only a standalone run removes the membership of intact data, but keeps its ID.
+        // Intact data that has an ID but no membership has had a standalone run.
         let was_standalone = self.recovery.is(Condition::Intact) && state.committed.is_empty();
         if let Some(tracker) = &mut self.identity {
             tracker.start(&self.membership, &recorded, is_in_doubt, was_standalone);
         }
     }
 
-    /// A quorum has acknowledged this leader's epoch, so it accepts no earlier leader's proposal.
+    /// Call once a quorum has acknowledged this leader's epoch. That quorum accepts no ID from an
+    /// earlier leader any more, as after phase 1 of Paxos.
     pub(in crate::replica) fn begin_choosing_id(&mut self, epoch: i64, out: &mut Outputs) {
         if let Some(tracker) = &mut self.identity {
             tracker.role.epoch = Some(epoch);

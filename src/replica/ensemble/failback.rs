@@ -1,5 +1,6 @@
-//! Reports a failback that leaves a survivor's writes out. A survivor can look like a clone, or
-//! lose the election to older data, so the rules cannot prevent that. Nothing here affects a vote.
+//! Alerts the operator if a failback leaves out the writes of a server that has served apart. Such
+//! a server can look like a clone, or lose the election to older data, so the admission rules
+//! cannot prevent that. Nothing here affects a vote.
 
 use super::WARN_AFTER_MS;
 use crate::quorum::admission::Reason;
@@ -12,7 +13,8 @@ use crate::wire::identity::{Ensemble, Identity};
 const REPORT_VOTE_MS: i64 = 90_000;
 
 impl Replica {
-    /// Records the verdict on a vote of server `sid`. Only a leader notices when it has resynced.
+    /// Records whether a vote of server `sid` shows data that has served under a later ID. Only a
+    /// leader keeps track, since only it sees when that server has resynced.
     pub(super) fn review_ignored_data(
         &mut self,
         sid: i64,
@@ -47,7 +49,8 @@ impl Replica {
         ))
     }
 
-    /// Whether this server's data has served without the ensemble that it is joining.
+    /// Whether this server may have acknowledged writes that its master's ensemble never had: it
+    /// has served alone, or under a later ensemble ID.
     pub(in crate::replica) fn has_served_apart(&self) -> bool {
         self.recovery.has_unshared_writes(&self.membership.last_seen) || self.later_id().is_some()
     }
@@ -67,8 +70,9 @@ impl Replica {
             && !theirs.shows_change_of(ours, self.first_zxid_apart().unwrap_or(i64::MAX))
     }
 
-    /// A leader that has any write from this zxid on has continued this server's history, unless
-    /// the sync has shown otherwise.
+    /// The first zxid that this server can have written while apart. A leader's tree that has one
+    /// of those writes continues this server's history. `None` if that zxid is unknown, or the sync
+    /// has already shown that the histories differ.
     fn first_zxid_apart(&self) -> Option<i64> {
         if self.sync.needs_snapshot() || self.sets_history_aside() {
             return None;
@@ -84,7 +88,8 @@ impl Replica {
         log::error!("{}", self.describe_discarded(zxid));
     }
 
-    /// The alert for writes that only the set-aside files have. Those are complete once it serves.
+    /// The alert for writes that only the set-aside files have. It waits until this server serves,
+    /// since those files are incomplete before.
     pub(crate) fn discarded_writes_alert(&self) -> Option<String> {
         let zxid = self.recovery.state().discarded;
         (zxid > 0 && self.role_serves()).then(|| self.describe_discarded(zxid))

@@ -112,7 +112,8 @@ impl Replica {
         }
     }
 
-    /// Inspects a learner's packet. Returns whether it was a heartbeat, which no core knows.
+    /// Handles a learner's packet if it is a heartbeat reply or a keepalive. Returns whether it
+    /// was. The caller must then keep it from the core, which knows only Zab's packets.
     pub(in crate::replica) fn monitor_learner(
         &mut self,
         link: LinkId,
@@ -129,7 +130,8 @@ impl Replica {
             return false;
         };
         if packet.kind == packet::PING {
-            // The offer precedes every PING that a learner answers.
+            // A learner with fast failover accepts the offer before it answers any other PING, so a
+            // plain answer first shows a legacy learner.
             if monitor.confirmed_at(link).is_none() {
                 self.record_support(sid, false);
             }
@@ -172,7 +174,8 @@ impl Replica {
         // An observer master sends heartbeats too, but has no quorum.
         let Role::Leading(leading) = &self.role else { return };
         if !self.has_fast_failover() {
-            // Legacy voters confirm nothing. The lease starts when the last one is gone.
+            // Legacy voters send no heartbeat replies, so there is no lease. Its time is kept
+            // current, so that it starts afresh once the last of them is gone.
             return self.renew_lease(now, now);
         }
         let has_quorum = leading.core.has_quorum_without(now, |_| false, true);
@@ -209,7 +212,8 @@ impl Replica {
         let clock = self.failover.as_ref().expect("heartbeats need fast failover").timeouts.clock();
         let following = self.role.following();
         if following.master != following.leader {
-            // Changing to another observer master costs the connections, so it is not hurried.
+            // Changing to another observer master closes the clients' connections, so this one gets
+            // more time.
             heartbeat.allowance += LEASE_MS;
         }
         let state = &mut following.heartbeats;
@@ -253,7 +257,8 @@ impl Replica {
         }
     }
 
-    /// Drops the clients of an unconfirmed leader, and legacy learners, which would keep theirs.
+    /// Once the lease has ended, closes the connections that it no longer covers. Also disconnects
+    /// legacy learners, which have no lease and would keep serving their clients.
     fn limit_lease(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let age = self.lease().map(|lease| cx.now.mono - lease);
         let Some(age) = age.filter(|age| *age >= LEASE_MS) else { return };
@@ -262,7 +267,8 @@ impl Replica {
         let count = self.connections.len();
         self.connections.close_unleased(cx.now.mono - age, cx, out);
         if self.is_partitioned(cx) {
-            // They arrived before new ones were rejected, and would wait until the role ends.
+            // These connect requests arrived before this server began to reject new ones, and would
+            // wait until the role ends.
             self.connections.close_connecting(out);
         }
         if self.connections.len() < count {

@@ -19,7 +19,8 @@ pub(in crate::replica) struct HeartbeatState {
     pub(super) reports: UnconfirmedReports,
     /// Goes with the next vote to the master.
     pub(super) overtaking_reply: Option<OvertakingReply>,
-    /// Behind an observer master: its echoes that no lease covers yet, and their arrival; ms.
+    /// Behind an observer master: each echo from it, with its time of arrival, until a later lease
+    /// proves that the leader has the activity before that echo; ms.
     pub(super) unrelayed: VecDeque<(i64, i64)>,
     observer_monitor: LearnerMonitor,
     pub(super) observer_horizon: Horizon,

@@ -59,8 +59,9 @@ pub struct Following {
     pub(in crate::replica) has_snapshot: bool,
     /// The last committed configuration in what the leader sent before UPTODATE.
     pub(in crate::replica) synced_config: Option<String>,
-    /// The leader's server lines, if reconfiguration is disabled. They can differ from the own.
+    /// The leader's server lines, if reconfiguration is disabled. This server's own can differ.
     pub(in crate::replica) leaders_lines: Option<Arc<QuorumConfig>>,
+    /// The reason to step down once the committed work is applied.
     pub(in crate::replica) leaving: Option<String>,
     pub(in crate::replica) started: i64,
     /// When the core needs its next tick, ms.

@@ -68,7 +68,8 @@ impl Replica {
             match pending {
                 Pending::Request(to, body) => hold.requests.add(session, to, body),
                 Pending::Local(work) => self.commits.extend(hold.requests.defer(session, work)),
-                // The leader has answered its `sync` ahead of an earlier write.
+                // The leader has answered the barrier's `sync`, but an earlier write of the session
+                // is still unanswered.
                 Pending::Barrier(_) => {
                     self.connections.close(session, CloseReason::NotServing, out)
                 }
@@ -76,7 +77,8 @@ impl Replica {
         }
         hold.uncommitted.extend(uncommitted);
         if let Some(reconfig) = hold.uncommitted_reconfig() {
-            // The proposed configuration can take effect without its transaction.
+            // The proposed configuration can take effect even if its transaction is lost, so the
+            // request must not be submitted again.
             self.connections.close(reconfig.client_id, CloseReason::NotServing, out);
         }
         if self.connections.is_empty() {
@@ -142,8 +144,9 @@ impl Replica {
         }
     }
 
-    /// A leader answers with TRUNC if this log ends with proposals that it has not committed yet,
-    /// and then sends them again. Keeping them saves several fsyncs, which its quorum may wait for.
+    /// Avoids a needless truncation when this server reconnects to the same leader. If this log
+    /// ends with proposals that the leader has not committed yet, the leader sends TRUNC, and then
+    /// the same proposals again. Keeping them saves several fsyncs, which its quorum may wait for.
     pub(in crate::replica) fn keep_outstanding_proposals(&mut self, committed: i64) {
         let (Some(hold), Role::Following(following)) = (&mut self.hold, &mut self.role) else {
             return;

@@ -27,6 +27,7 @@ pub struct Leading {
     /// Present once the leader is established.
     pub authority: Option<Sequencer>,
     pub out: Vec<LeaderOutput>,
+    /// The reason to step down once the committed work is applied.
     pub(in crate::replica) leaving: Option<String>,
     pub(in crate::replica) started: i64,
     /// The last epoch that this server had joined when it was elected.
@@ -37,7 +38,8 @@ pub struct Leading {
     /// The confirmation round after which the held connections resume.
     pub(in crate::replica) hold_round: Option<i64>,
     pub(in crate::replica) transfer: Option<Transfer>,
-    /// The requests of local clients that arrived after the last proposal.
+    /// The requests of this server's clients that arrived after it stopped proposing. They are
+    /// submitted to the next leader.
     pub(in crate::replica) stalled: PendingRequests,
     pub(in crate::replica) expiry: Expiry,
     /// The first link of each learner, by server id.

@@ -13,7 +13,8 @@ use crate::tree::DataTree;
 use crate::wire::election::{Notification, ServerState};
 use crate::wire::{epoch_of, epoch_start};
 
-/// An election takes a few hundred milliseconds if a quorum is reachable.
+/// How long an election may fail before an unlogged proposal is withdrawn, ms. It takes a few
+/// hundred milliseconds if a quorum is reachable.
 const IN_VAIN_MS: i64 = 5_000;
 
 impl Replica {
@@ -61,7 +62,8 @@ impl Replica {
             .all(|own| stored_membership::is_foreign(own, has_data, from, &theirs))
     }
 
-    /// Call for each tree that is loaded or received. Covers all that a restart could adopt.
+    /// Records the latest reconfiguration that a restart could adopt from this tree or from the
+    /// member state. Call for each tree that is loaded or received.
     pub(in crate::replica) fn record_stored_reconfigs(&mut self, tree: &DataTree) {
         let proposed = self.recovery.state().proposed.as_str();
         let texts = [tree.previous_config(), tree.config(), Some(proposed)].into_iter().flatten();
@@ -122,7 +124,7 @@ impl Replica {
         }
     }
 
-    /// For an operator who expects a quorum of the server lines, if those do not apply.
+    /// The alert for a server that uses the membership in its data instead of its server lines.
     pub(crate) fn membership_override(&self) -> Option<String> {
         self.membership.overrides_files.then(|| {
             let voters = self.membership.verifier().voters();
@@ -157,11 +159,13 @@ impl Replica {
         self.tell_members(cx, out);
     }
 
-    /// Withdraws a proposal whose file survived a crash but whose transaction did not, if no leader
-    /// is elected under it: the latest log may be a joiner's that other voters do not know. (Java
-    /// retries forever.) This is safe because this server has not acknowledged it. If it is
-    /// committed, a quorum of the current voters has logged it, and one of them is elected. A sole
-    /// voter keeps waiting for the joiner, which may have what it has lost.
+    /// Withdraws a proposed configuration that this server has saved but not logged, if no leader
+    /// is elected under it. The longest log may be that of a joiner which the other voters do not
+    /// know, and Java then retries forever.
+    ///
+    /// This is safe because this server has not acknowledged the proposal. If it is committed, a
+    /// quorum of the current voters has logged it, and one of them is elected. A sole voter
+    /// withdraws nothing: it keeps waiting for the joiner, which may have writes that it has lost.
     pub(in crate::replica) fn withdraw_unlogged(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         if self.withdrawal_at().is_some_and(|at| at <= cx.now.mono) {
             let Membership { committed, last_seen, .. } = &mut self.membership;
@@ -185,8 +189,9 @@ impl Replica {
 
     /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
     /// a voter unavailable, the only complete log may be a joiner's, and this server could not vote
-    /// for a joiner that it does not know. It may even have the transaction: a snapshot can be
-    /// durable before the log and the configuration file are.
+    /// for a joiner that it does not know. This server may even have the transaction without
+    /// knowing the proposal: a snapshot can be durable before the log and the configuration file
+    /// are.
     pub(in crate::replica) fn adopt_proposal(&mut self, text: &str, cx: Cx<'_>, out: &mut Outputs) {
         if let (Ok(config), Role::Looking(looking)) = (self.read_config(text), &mut self.role)
             && config.version > self.membership.last_seen.version
@@ -263,8 +268,8 @@ impl Replica {
 
     /// Activates NEWLEADER's configuration after a sync, unless its version is later than `upto`:
     /// votes would otherwise spread an uncommitted configuration. (Java does not check.) A version
-    /// from a later epoch has outlived its data, and the leader activated it when it was
-    /// established.
+    /// from a later epoch than `upto` is activated nevertheless. It dates from before a restore,
+    /// and the leader activated it when it was established.
     pub(in crate::replica) fn activate_upto(
         &mut self,
         text: &str,
@@ -329,7 +334,8 @@ impl Replica {
             matches!(self.role, Role::Following(_)) && !self.leader_changes(&old, appointed);
         // Without a quorum, the files stay as the operator wrote them. The member state has a copy.
         let has_quorum = !self.role.is_vacant();
-        // A former leader may have saved it already, and still has the file of the proposal.
+        // A former leader has saved the configuration already, but must still remove the file of
+        // the proposal.
         if goes_on || self.membership.is_kept() || has_quorum && config.servers.contains_key(&my_id)
         {
             self.keep_committed(out);
@@ -473,8 +479,9 @@ impl Replica {
     }
 }
 
-/// Whether a server's history admits the reconfiguration `version`. A later epoch has decided it,
-/// unless that epoch has no transaction yet and continues a history that contains it.
+/// Whether the reconfiguration `version` can still be pending for a server with this history: its
+/// log has that transaction in its last epoch, or it has joined no later epoch. A later epoch that
+/// has a transaction, or whose history lacks the reconfiguration, has decided it.
 fn may_be_pending(version: i64, current_epoch: i64, last_logged: i64) -> bool {
     let is_logged = epoch_of(version) == epoch_of(last_logged) && version <= last_logged;
     is_logged || epoch_of(version) >= current_epoch.max(epoch_of(last_logged))

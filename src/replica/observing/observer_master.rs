@@ -1,6 +1,6 @@
-//! The node as observer master, which a follower is besides: carries out what
-//! [`ObserverMasterCore`] puts out, with the history that this follower has.
-//! Java: the half of `FollowerZooKeeperServer` that serves `ObserverMaster`.
+//! A follower's second job as an observer master: executes the outputs of [`ObserverMasterCore`],
+//! and supplies the history for its observers. Java: the half of `FollowerZooKeeperServer` that
+//! serves `ObserverMaster`.
 
 use std::sync::Arc;
 
@@ -36,8 +36,9 @@ impl Replica {
         out.commands.push(Command::ListenForLearners(Some(LearnerPort::ObserverMaster(port))));
     }
 
-    /// Lets the core do something and carries out at once what it puts out: what an observer is
-    /// synchronised with must end where passing on begins. `None` if this is no observer master.
+    /// Calls the core and executes its outputs at once, so that no commit falls between the history
+    /// that an observer is sent and the commits that are relayed to it. `None` if this server is no
+    /// observer master.
     pub(in crate::replica) fn as_observer_master<R>(
         &mut self,
         cx: Cx<'_>,

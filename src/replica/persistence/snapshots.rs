@@ -27,7 +27,7 @@ pub(in crate::replica) struct SnapshotScheduler {
     /// and many backup scripts copy only the newest files.
     is_forced: bool,
     forced_at: Option<i64>,
-    /// The newest snapshot lacks a change that is in no transaction.
+    /// The newest snapshot has no membership, which this server adds without a transaction.
     is_outdated: bool,
     /// Files are lost or corrupt, and the repair has not started yet.
     needs_repair: bool,
@@ -100,7 +100,8 @@ impl SnapshotScheduler {
         self.is_forced |= self.forced_at.take_if(|time| *time <= now).is_some();
     }
 
-    /// Lets a forced snapshot replace one with the same zxid.
+    /// Records that the newest snapshot has no membership, so that a forced snapshot is taken even
+    /// if it has the same zxid.
     pub fn mark_outdated(&mut self) {
         self.is_outdated = true;
     }

@@ -1,5 +1,5 @@
-//! What clients want, whatever the role: sessions, and requests that must be ordered.
-//! Java: `ZooKeeperServer.processConnectRequest`, `FollowerRequestProcessor`.
+//! Handles what the I/O threads pass on, in every role: connect requests, and the requests that
+//! must be ordered. Java: `ZooKeeperServer.processConnectRequest`, `FollowerRequestProcessor`.
 
 use std::fmt;
 
@@ -102,19 +102,22 @@ impl Replica {
             }
             IoEvent::Disconnected { conn, session } => {
                 self.connections.disconnected(conn, session);
-                // A read of it may have set a watch since its own thread removed them.
+                // A read on this thread may have set a watch after the connection's I/O thread had
+                // removed its watches.
                 self.commits.push(Work::Forget(conn));
             }
         }
     }
 
-    /// A client that waited for the leader would lose the time that it has to reach another server.
-    /// An existing local session needs no leader, and is valid nowhere else.
+    /// Whether to accept a connect request. Without a leader it is rejected at once, since waiting
+    /// would use up the time that the client has to reach another server. An existing local session
+    /// needs no leader, and is valid nowhere else.
     fn admits(&self, session: i64, cx: Cx<'_>) -> bool {
         self.hold.is_none() && (!self.is_partitioned(cx) || self.is_local_session(session))
     }
 
-    /// The connection may have been closed since its I/O thread heard the client.
+    /// Records activity of a session, even if its connection has been closed since the I/O thread
+    /// heard the client.
     pub(in crate::replica) fn touch(&mut self, session: i64, now: i64) {
         let timeout_ms = self.connections.activity.touch(session, now);
         if let Some(ms) = timeout_ms.or_else(|| Some(self.connections.get(session)?.timeout_ms)) {
@@ -160,7 +163,7 @@ impl Replica {
             return out.io.push(conn, ToIo::Close { conn, reason: CloseReason::SessionMoved });
         }
         if connection.is_closing {
-            // The connection ends with the answer to that.
+            // The client has sent `closeSession`, whose reply closes the connection.
             return;
         }
         let audited = self.settings.audit.as_ref().and_then(|_| Audited::new(session, op, &body));
@@ -240,7 +243,7 @@ impl Replica {
         }
     }
 
-    /// What needs no transaction, but its place behind the session's unanswered writes.
+    /// Queues work that needs no transaction behind the session's unanswered writes.
     pub(in crate::replica) fn in_turn(&mut self, session: i64, work: Work) {
         let work = match self.waiting_for_leader() {
             Some(waiting) => waiting.defer(session, work),

@@ -12,7 +12,7 @@ use crate::replica::{Cx, Now, ReplicaSettings};
 use crate::session::{Owner, SessionTracker, Sessions, TrackerKind, first_session_id};
 use crate::tree::{ContainerScan, DataTree, NodeId};
 
-/// Between deletions of containers, at least; ms.
+/// The shortest time between two batches of container deletions, ms.
 const REAPING_MS: i64 = 100;
 /// The containers and TTL znodes that one batch examines.
 const SCAN_STEP: usize = 10_000;
@@ -35,13 +35,14 @@ pub struct Sequencer {
     pub prep: Prep,
     pub sessions: SessionTracker,
     in_flight: VecDeque<InFlight>,
-    /// Each is accepted with the commit of the zxid or with the round, whichever comes first.
+    /// Reconnects that wait for a confirmation of this leader, each with a zxid and a round. It
+    /// comes with that round, or with the commit of any later zxid.
     unconfirmed: VecDeque<(i64, i64, Reconnect)>,
-    /// Each ends with the commit of the zxid.
+    /// The pending barriers, each with the zxid whose commit ends it.
     barriers: VecDeque<(i64, Reconnect)>,
     committed: i64,
     next_reaping: i64,
-    /// Containers and TTL nodes that had served their time when they were looked for.
+    /// Containers and TTL znodes that had expired when they were scanned.
     reapable: VecDeque<NodeId>,
     scan: Option<ContainerScan>,
     /// The closeSession transactions whose preparation time has not been recorded yet.
@@ -53,7 +54,7 @@ impl Sequencer {
         Self::new(settings, TrackerKind::Standalone, 1, tree.last_zxid(), tree, now)
     }
 
-    /// A leader's, whose first transaction follows `epoch_start`.
+    /// The sequencer of a leader, whose first transaction follows `epoch_start`.
     pub fn leader(settings: &ReplicaSettings, epoch_start: i64, tree: &DataTree, now: Now) -> Self {
         let kind = TrackerKind::Leader { local_sessions: settings.local_sessions };
         Self::new(settings, kind, settings.my_id, epoch_start, tree, now)
@@ -70,8 +71,8 @@ impl Sequencer {
         let first_id = first_session_id(now.wall, server_id);
         let mut sessions =
             SessionTracker::new(kind, tree.sessions(), settings.tick_ms, first_id, now.mono);
-        // A fuzzy snapshot without the logs that belong to it may have nodes of sessions that it
-        // does not have. They go soon.
+        // A fuzzy snapshot that was restored without its logs can have ephemeral znodes whose
+        // sessions it lacks. A timeout of 0 expires those sessions, which deletes the znodes.
         for owner in tree.ephemeral_owners() {
             if !tree.sessions().contains_key(&owner) {
                 sessions.track_session(owner, 0, now.mono);
@@ -95,8 +96,8 @@ impl Sequencer {
         }
     }
 
-    /// A client brings its session to another server, or back to this one. A local session stays
-    /// where it was made.
+    /// Makes `owner` the owner of a session that a client resumes. Returns whether the session is
+    /// valid. A local session cannot move to another server.
     pub fn take_over(&mut self, session: i64, timeout_ms: i32, owner: Owner, now: i64) -> bool {
         let may_move = owner == Owner::ThisServer || !self.sessions.is_local(session);
         may_move
@@ -124,7 +125,7 @@ impl Sequencer {
         self.in_flight.iter().rev().any(|work| work.session == session)
     }
 
-    /// The commit of the next proposal, such as the session's move, is a confirmation too.
+    /// Queues a reconnect until `round` is confirmed, or the next proposal is committed.
     pub(in crate::replica) fn await_confirmation(&mut self, reconnect: Reconnect, round: i64) {
         self.unconfirmed.push_back((self.prep.last_zxid(), round, reconnect));
     }

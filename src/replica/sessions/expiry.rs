@@ -7,7 +7,8 @@ use crate::session::lease::{Horizon, LEASE_MS};
 use crate::session::{SessionTracker, Sessions};
 use crate::wire::session_report::SessionReport;
 
-/// So much of an interruption counts, so that sessions expire on a server that is always slow.
+/// How much of a gap in the lease counts towards session timeouts. It is not 0, so that sessions
+/// also expire under a leader that always has such gaps.
 const COUNTED_MS: i64 = 200;
 
 /// Whether no epoch was established between `last` and `epoch`. `before` is the last one that the
@@ -79,7 +80,8 @@ impl Expiry {
         }
     }
 
-    /// Without step 2, for an ensemble that has Java's session expiry.
+    /// Advances the lease without discounting a gap, as an ensemble with Java's session expiry
+    /// needs.
     pub fn advance_lease(&mut self, time: i64) {
         self.lease = self.lease.max(time);
     }
@@ -95,7 +97,8 @@ impl Expiry {
         let Self { epoch, lease, .. } = *self;
         let table = tracker.global();
         let mut sessions = table.remaining(lease);
-        // A legacy observer forgets its unreported activity, and disconnects its clients.
+        // A legacy observer loses the activity that it has not reported, so the deadline of any
+        // session on a learner may be too early. Those timeouts restart instead.
         if has_legacy {
             sessions.retain(|(session, _)| !table.is_on_learner(*session));
         }
@@ -121,7 +124,8 @@ pub(in crate::replica) struct Handover {
 }
 
 impl Handover {
-    /// After `syncLimit`, Java would have elected a leader too, and restarted all timeouts.
+    /// The reports for the next leader. They are dropped after `syncLimit`, when Java would have
+    /// elected a leader too, and restarted all timeouts.
     pub fn take(&mut self, sync_limit_ms: i64, now: i64) -> Vec<SessionReport> {
         let reports = std::mem::take(&mut self.reports);
         if now - self.lease <= sync_limit_ms { reports } else { Vec::new() }

@@ -1,7 +1,6 @@
-//! Local sessions: known to this server only, until an ephemeral node wants a global one; and the
-//! read-only server, all of whose sessions are local.
-//! Java: `UpgradeableSessionTracker`, `QuorumZooKeeperServer.checkUpgradeSession`,
-//! `ReadOnlyZooKeeperServer`.
+//! Local sessions, which only this server knows until they create an ephemeral znode, and read-only
+//! mode, in which all sessions are local. Java: `UpgradeableSessionTracker`,
+//! `QuorumZooKeeperServer.checkUpgradeSession`, `ReadOnlyZooKeeperServer`.
 
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::Origin;
@@ -28,7 +27,7 @@ impl Replica {
         }
     }
 
-    /// The time of a local session is up.
+    /// Closes a local session that has expired.
     pub(in crate::replica) fn expire_local(
         &mut self,
         session: i64,
@@ -41,8 +40,8 @@ impl Replica {
         self.connections.close(session, CloseReason::SessionExpired, out);
     }
 
-    /// Makes the session global first if the request is to create an ephemeral node. Gives the
-    /// error that the request is to fail with if that is not allowed.
+    /// Makes a local session global if the request creates an ephemeral znode. Returns the
+    /// request's error if upgrades are disabled.
     pub(in crate::replica) fn upgrade_if_needed(
         &mut self,
         session: i64,
@@ -65,16 +64,16 @@ impl Replica {
 
     // ---- read-only ----------------------------------------------------------------------------
 
-    /// When a server without a leader begins to serve read-only, monotonic ms, if it is to.
+    /// When this server begins to serve read-only, monotonic ms; `None` if it does already, or may
+    /// not.
     pub(in crate::replica) fn read_only_from(&self, looking: &Looking) -> Option<i64> {
-        let is_to = self.settings.read_only_mode
+        let is_allowed = self.settings.read_only_mode
             && looking.read_only.is_none()
             && !self.recovery.is_recovering();
-        is_to.then(|| looking.since + self.settings.tick_ms.max(READ_ONLY_AFTER_MS))
+        is_allowed.then(|| looking.since + self.settings.tick_ms.max(READ_ONLY_AFTER_MS))
     }
 
-    /// Without a leader for long enough, the tree is served as it is to those who are content
-    /// with that.
+    /// Begins read-only mode if it is due. Clients that allow it then read the tree as it is.
     pub(in crate::replica) fn try_read_only(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Looking(looking) = &self.role else { return };
         if self.read_only_from(looking).is_none_or(|from| cx.now.mono < from) {
@@ -99,7 +98,7 @@ impl Replica {
         }
     }
 
-    /// Those that the tree has; a leader expires the global ones.
+    /// A tracker for the global sessions in the tree, which only a leader expires.
     pub(in crate::replica) fn learner_sessions(
         &self,
         local: bool,

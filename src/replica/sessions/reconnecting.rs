@@ -12,7 +12,7 @@ use crate::session::Owner;
 use crate::wire::proto::ConnectRequest;
 
 impl Replica {
-    /// The connected clients that presented the password of another secret than the first.
+    /// How many connected clients have presented a password from an earlier session secret.
     pub(crate) fn old_session_passwords(&self) -> usize {
         self.connections.count_old_passwords()
     }
@@ -28,7 +28,8 @@ impl Replica {
         let ConnectRequest { session_id: session, timeout: timeout_ms, .. } = *request;
         let password = request.passwd.as_deref().unwrap_or_default();
         let verdict = self.connections.verify_password(conn, session, password);
-        // Java disconnects the owner whatever the password, which a secret must prevent.
+        // Java closes the session's connection even if the password is wrong. With a session secret
+        // that must not happen, or anyone who knows a session ID could disconnect its client.
         if verdict != Verdict::Wrong || !self.settings.auth.session_secrets.has_secret() {
             self.connections.close(session, CloseReason::ClientReconnected, out);
         }

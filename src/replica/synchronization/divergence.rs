@@ -55,7 +55,8 @@ impl Replica {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
             _ => self.commits.recent().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
         };
-        // For a zxid before its last snapshot, the leader sends what Java may have logged.
+        // Java can compute another digest for non-ASCII paths. The leader sends such a digest if it
+        // takes it from a transaction that Java has logged.
         let is_of_java = || {
             tree.has_java_digest(digest.digest)
                 || tree.may_have_unknown_charset()
@@ -84,11 +85,11 @@ impl Replica {
         if self.role_serves() {
             self.divergence.saw_committed(tree.last_zxid());
         }
-        // Java's LEADERINFO has no previous epoch.
-        let is_ours = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
+        // Only an IronKeeper leader sends its previous epoch in LEADERINFO.
+        let is_ironkeeper = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
         let is_current = self.leadership().is_some_and(|l| l.epoch == epoch_of(tree.last_zxid()));
         if tree.is_verified() {
-            if is_ours && is_current {
+            if is_ironkeeper && is_current {
                 self.divergence.agrees();
             }
         } else if mismatches > 0 {
@@ -102,9 +103,10 @@ impl Replica {
                     tree.last_zxid()
                 );
             }
-            let may_be_charset = tree.has_non_ascii_paths() && !(is_ours && is_current);
-            // Java may have led an earlier epoch. For those, our leader sends a digest of its own.
-            if !(may_be_charset && is_ours) {
+            let may_be_charset = tree.has_non_ascii_paths() && !(is_ironkeeper && is_current);
+            // A transaction of an earlier epoch may have Java's digest. An IronKeeper leader sends
+            // its own with the sync, which `compare_with_leader` checks instead.
+            if !(may_be_charset && is_ironkeeper) {
                 self.on_digest_mismatch(may_be_charset, tree, now, out);
             }
         }
@@ -170,10 +172,11 @@ impl Replica {
             return;
         };
         let leader = leadership.leader;
-        // The first remedy changes no data, and lets a quorum depose a diverged leader.
+        // Even a mismatch that may be Java's charset gets the first remedy, which changes no data,
+        // and lets a quorum depose a diverged leader.
         let acts = !may_be_charset || self.divergence.is_first_mismatch(leadership);
         let remedy = if acts && tree.digest_is_conclusive() {
-            // The first mismatch may be in memory only.
+            // The first mismatch may be in this server's memory only, so it never causes a resync.
             let has_quorum = self.prevails(leadership) && self.divergence.has_differed_from(leader);
             self.divergence.differs(leadership, has_quorum, now.mono)
         } else if self.divergence.may_differ(leadership) {
@@ -216,7 +219,7 @@ impl Replica {
         {
             reason
         } else if is_rolled_back && self.snapshots.is_running() {
-            // It would end up among the files of the new history.
+            // That snapshot is of the old history, and would end up among the files of the new one.
             "a local snapshot is still being written".into()
         } else {
             return true;
@@ -232,11 +235,13 @@ impl Replica {
         let ours = &cx.db.tree;
         let now = cx.now.mono;
         let leader = leadership.leader;
-        // A leader syncs only after a quorum has acknowledged its epoch.
+        // This leader lacks an epoch in the local log. It sends a snapshot only after a quorum has
+        // acknowledged its epoch, so now it is certain that a quorum has lost that epoch.
         if matches!(&self.role, Role::Following(following) if following.is_forgotten) {
             self.divergence.forgotten_by(leadership);
         }
-        // An observer master may not have applied the end of the previous epoch yet.
+        // Only the leader's snapshot proves a loss: an observer master may not have applied the end
+        // of the previous epoch yet.
         let is_short = self.role.following().master == leader
             && self.divergence.lacks_committed(leadership, theirs.last_zxid());
         let descent = match is_short || self.divergence.is_forgotten_by(leadership) {
@@ -245,7 +250,8 @@ impl Replica {
         };
         match descent {
             Descent::Possible => None,
-            // A standalone server has acknowledged every one of its transactions to a client.
+            // The local data is a standalone server's, so clients have seen all of it. It yields
+            // only to a tree that has at least as many znodes.
             _ if epoch_of(self.log.last_zxid()) == 0 && self.epochs.current() == 0 => {
                 if theirs.node_count() < ours.node_count() {
                     self.divergence.stay_out_of(leadership, now);
@@ -267,6 +273,7 @@ impl Replica {
         self.gives_up_history() || self.divergence.is_unexplained()
     }
 
+    /// Whether this server accepts the leader's snapshot even if that contradicts its own history.
     pub(in crate::replica) fn gives_up_history(&self) -> bool {
         self.is_overruled() || self.divergence.takes_over() || self.recovery.is(Condition::Damaged)
     }
@@ -306,7 +313,8 @@ impl Replica {
         let timeout = self.settings.tick_ms * self.settings.sync_limit;
         let Some(leadership) = self.leadership() else { return };
         if self.is_established(leadership) && self.recovery.is(Condition::LossAccepted) {
-            // With the epochs that it has skipped, it would win the next election.
+            // A recovery order skips epochs, so this server would win the next election, and
+            // replace the data of a quorum that has lost nothing.
             log::error!(
                 "Recovery order revoked: server {} leads a quorum that has not lost its data. This \
                  server will resync; writes that it accepted without a quorum are kept in \

@@ -11,20 +11,24 @@ pub(crate) enum Damage {
     /// A file is corrupt, or the logs and snapshots have a gap.
     Unreadable(StorageError),
     MissingFile(PathBuf),
+    /// `currentEpoch` is below an epoch that `highWatermark` shows this server to have joined.
     EpochBehind {
         dir: PathBuf,
         current: i64,
         joined: i64,
     },
+    /// The server has joined an epoch, but has neither a snapshot nor a log.
     EpochWithoutData {
         dir: PathBuf,
         current: i64,
     },
+    /// `dataDir` and `dataLogDir` do not belong together.
     Directories(Mismatch),
 }
 
 impl Damage {
-    /// For the released functions. The message gains its remedy.
+    /// The error for a caller that cannot resync. [`StorageError`] is released and cannot gain
+    /// variants, so most damage becomes `Epoch`, whose message adds the remedy.
     pub fn into_error(self) -> StorageError {
         match self {
             Self::Unreadable(error) => error,

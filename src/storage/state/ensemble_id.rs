@@ -18,12 +18,14 @@ pub struct StoredEnsemble {
     pub(crate) location: Location,
 }
 
-/// The voters' lines with which an ID was stored.
+/// The server lines with which an ID was stored. If a start finds others, the server has moved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Location {
+    /// Of the IDs and election addresses of this server and the voters.
     pub checksum: u32,
-    /// The zxid of the reconfiguration that has set them; 0 if the operator has. `i64::MAX`
-    /// once the server has started with other lines, which no later one may explain.
+    /// The zxid of the reconfiguration that has set those lines; 0 if the operator has. A later
+    /// reconfiguration can explain other lines at startup. Once the server has moved, this is
+    /// `i64::MAX`, so that none does.
     pub reconfig: i64,
 }
 
@@ -38,8 +40,9 @@ impl StoredEnsemble {
         stored
     }
 
-    /// A proposal is durable, and so is its commit, without which this disk could vote in another
-    /// ensemble. If any other change is lost, the next leader repeats it.
+    /// Writes the file. A new or newly committed ID is synced: a proposal is acknowledged as
+    /// durable, and a disk that had forgotten the commit could vote in another ensemble. A change
+    /// of only the location is not synced, since the next leader repeats it.
     pub fn save(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
         let path = layout.snap_dir().join(FILE_NAME);
         let saved = disk::read_all(disk, &path).ok().and_then(|bytes| Self::parse(&bytes));

@@ -1,8 +1,9 @@
 //! The `memberState` file: whether an ensemble member can trust its data, and which of its
 //! peers may have acknowledged writes. The format is in `FORMATS.md`.
 //!
-//! Java ignores the file. So every condition but `Intact` has a [`Scope`], and is obsolete once
-//! another program has taken the directory beyond it.
+//! Java ignores the file, so it can resync a damaged member without recording that. Every condition
+//! but `Intact` therefore has a [`Scope`], and the file is *obsolete* once another program has
+//! taken the directory beyond it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub(in crate::storage) const ORDER_PENDING: &str = "Recovery order pending: afte
     recover', this server's history can replace that of the other members. If their data is \
     lost, this is expected. Otherwise, start this server only once they are serving";
 
-/// The files that a condition was recorded for.
+/// How far the data may advance before its condition is obsolete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scope {
     /// `currentEpoch` is at most this.
@@ -33,7 +34,7 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// Until the next start, which narrows it.
+    /// For damage that is found without knowing the epochs. The next start narrows it.
     pub(in crate::storage) const UNLIMITED: Self = Self::up_to(i64::MAX);
 
     pub(in crate::storage) const fn up_to(epoch: i64) -> Self {
@@ -50,45 +51,48 @@ pub struct MemberState {
     /// Whether the data can be trusted; all writers set it. A change is durable before the member's
     /// next acknowledgement. The default, `Intact`, means that no loss is known.
     pub(crate) condition: Condition,
-    /// Set together with `Replaced` if only another voter's data has caused that, and cleared once
-    /// a peer expects data of this member. If false, a replaced disk counts as a lost one.
+    /// With `Replaced`: no peer has expected data of this member, so it is joining. Cleared once
+    /// one does, since the disk then counts as lost.
     pub(crate) is_joining: bool,
     /// Written with the condition, and extended before this member joins a later epoch. Files
     /// beyond it are therefore another program's. `None` for an intact member.
     pub(crate) scope: Option<Scope>,
-    /// The voters that may have acknowledged writes, written when this member serves or has
-    /// resynced. If it is empty, an intact member expects data of no peer.
+    /// The voters of the membership under which this member last served or resynced. They may have
+    /// acknowledged writes. If it is empty, an intact member expects data of no peer.
     pub(crate) voters: BTreeSet<i64>,
-    /// The version of the configuration of `voters`, and written with them. Earlier ones in the log
-    /// do not apply. 0 for server lines without a version.
+    /// The version of that membership; 0 for server lines. At startup, earlier memberships in the
+    /// log are ignored.
     pub(crate) config_version: i64,
-    /// Written when it serves: an epoch of that configuration, which supersedes the
-    /// reconfigurations that were logged in earlier ones. 0 supersedes none.
+    /// An epoch in which this member has served under that membership, or 0. At startup,
+    /// reconfigurations of earlier epochs are ignored, even if their versions are higher.
     pub(crate) config_epoch: i64,
-    /// Written at startup: the last epoch that another program has joined since, perhaps under
-    /// other server lines. 0 if there is none.
+    /// The last epoch that another program has joined with this data, perhaps under other server
+    /// lines; 0 if there is none. Startup sets it.
     pub(crate) foreign_epoch: i64,
-    /// A copy of the committed configuration, so that it outlives the configuration files. Written
-    /// with those, and by `recover` and a restore. If it is empty, only the log can override them.
+    /// A copy of the committed configuration, so that it outlives the configuration files. It is
+    /// written with those files, and by `recover` and a restore. If it is empty, only a
+    /// reconfiguration in the snapshot or the log can override the files.
     pub(crate) committed: String,
     /// A copy of the pending configuration, written before that is acknowledged. Empty if there is
     /// none.
     pub(crate) proposed: String,
-    /// The configuration of `voters`, and written with them. It shows where the data has served,
-    /// while `committed` can come from a vote. Empty if that is unknown.
+    /// The whole text of the membership of `voters`; empty if it is unknown. Invariant: only
+    /// serving or resyncing sets it, so its addresses are those at which this data was in use.
+    /// `committed` cannot show that, since a vote can replace it. Startup compares these addresses
+    /// with the server lines to tell whether the data is a copy from another host.
     pub(crate) served: String,
-    /// Set when it serves without peers, so that no other member need have its writes. False if a
-    /// quorum has them, or another program has served since.
+    /// This member has served alone, so it may have acknowledged writes that no other member has.
+    /// Cleared when it serves with a quorum, or another program has served since.
     pub(crate) served_alone: bool,
-    /// Written by a leader that proposes a reconfiguration: its version. Leaders of that membership
-    /// have what it has served alone. 0 if there is none, or it has since served alone again or
-    /// with edited server lines.
+    /// The version of the last reconfiguration that this member has proposed as the leader. By Zab,
+    /// every leader of that membership has the writes that it had served alone until then. Reset to
+    /// 0 when it serves under a membership, serves alone again, or starts with edited lines.
     pub(crate) own_reconfig: i64,
-    /// Written by a learner whose leader's data replaces writes that it served apart: their last
-    /// zxid. Only for the alert. 0 if there are none, or their set-aside files are gone.
+    /// The last zxid of writes that this member has served apart, and that a leader's snapshot has
+    /// replaced. Only for the alert. 0 if there are none, or their set-aside files are gone.
     pub(crate) discarded: i64,
-    /// Grows with each membership that it starts with or sees committed. Files that equal one of
-    /// them are no edit. Unless it is complete, an edit cannot be told from an earlier state.
+    /// Each membership that this member has started with or seen committed. Configuration files
+    /// that equal one of them are an earlier state, and not an operator's edit.
     pub(crate) history: MembershipHistory,
     /// Written when history is rolled back on purpose. The next epoch is greater, so that no zxid
     /// is used twice. 0 sets no bound.
@@ -116,24 +120,27 @@ impl MemberState {
         };
     }
 
-    /// Records writes without a quorum, which no earlier reconfiguration covers.
+    /// Records that this member serves alone. The leaders of a membership that it has proposed
+    /// earlier need not have these new writes.
     pub(crate) fn set_served_alone(&mut self) {
         self.served_alone = true;
         self.own_reconfig = 0;
     }
 
-    /// Whether this member has had `config`. Its proposal counts, since the configuration files
-    /// learn of the commit before the member state does.
+    /// Whether `config` is a membership that this member has had. The pending one counts: a crash
+    /// can leave it committed in the configuration files, but still pending here.
     pub(crate) fn has_had(&self, config: &QuorumConfig) -> bool {
         self.history.contains(config) || self.proposed == config.to_string()
     }
 
-    /// Whether `ironkeeper recover` was run, and no quorum has served since.
+    /// Whether a recovery order stands: `ironkeeper recover` was run, and no quorum has served
+    /// since.
     pub(crate) fn has_order(&self) -> bool {
         matches!(self.condition, Condition::Survivor | Condition::LossAccepted)
     }
 
-    /// Whether the member has to resync from a leader before it votes or serves.
+    /// Whether the member has to resync from a leader before it leads or serves. That includes a
+    /// joining member, although its vote may count.
     pub fn is_recovering(&self) -> bool {
         self.condition.is_recovering()
     }
@@ -162,8 +169,8 @@ impl MemberState {
             .ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
     }
 
-    /// Whether another program has joined a later epoch, or has continued the log. An order is also
-    /// obsolete if the files have been replaced with earlier ones.
+    /// Whether another program has joined a later epoch, or has continued the log. A recovery order
+    /// is also obsolete if the files have been replaced with others.
     pub(in crate::storage) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
         let Some(scope) = self.scope else { return false };
         let [current, accepted] = [epoch::CURRENT, epoch::ACCEPTED]
@@ -177,7 +184,7 @@ impl MemberState {
         let log_dir = layout.log_dir();
         let snap_dir = layout.snap_dir();
         let is_later = |epoch: Option<i64>| epoch.is_some_and(|epoch| epoch > scope.epoch);
-        // One epoch file alone may be corrupt.
+        // Both files must agree, since a high value in one of them may be corruption.
         is_later(current) && is_later(accepted)
             || self.has_order() && accepted.is_some_and(|epoch| epoch < scope.epoch)
             || has_later(&log_dir, layout::log_zxid)
@@ -255,7 +262,7 @@ impl MemberState {
         Some(state)
     }
 
-    /// Derives the keys that release 793a6fb does not write.
+    /// Derives `scope` and `configEpoch`, which release 793a6fb does not write.
     fn upgraded(self, disk: &dyn Disk, layout: &Layout) -> Self {
         let mark = Watermark::load(disk, layout).unwrap_or_default();
         let dir = layout.snap_dir();
@@ -265,6 +272,7 @@ impl MemberState {
             Condition::Damaged if joined == 0 => Some(Scope::UNLIMITED),
             _ if self.has_order() && joined > 0 => Some(Scope { epoch: joined, zxid: mark.zxid }),
             // `recover` writes this file last, and Java rewrites `currentEpoch` whenever it syncs.
+            // So Java has run since the order, and this scope makes it obsolete.
             _ if self.has_order()
                 && disk::modified(&dir.join(epoch::CURRENT))
                     > disk::modified(&dir.join(FILE_NAME)) =>

@@ -8,8 +8,8 @@ use crate::config::QuorumConfig;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MembershipHistory {
-    /// The server that has recorded its static configuration. A copy of its directory may be used
-    /// by another server, whose first configuration is then unknown.
+    /// The server whose initial server lines are among the checksums. Another server may use a copy
+    /// of this directory, and the history then lacks that server's first membership.
     started_as: Option<i64>,
     checksums: BTreeSet<u32>,
 }
@@ -19,7 +19,7 @@ impl MembershipHistory {
         self.checksums.extend(checksums(config));
     }
 
-    /// Records server lines that no reconfiguration has superseded yet.
+    /// Records the server lines that this server starts with before any reconfiguration.
     pub fn add_start(&mut self, my_id: i64, config: &QuorumConfig) {
         self.started_as = Some(my_id);
         self.add(config);

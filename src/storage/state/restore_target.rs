@@ -1,5 +1,6 @@
-//! The `restoreTarget` file, which exists until a member's restore has finished. A member starts
-//! despite an interrupted restore, and then replaces the `alert` in its `memberState`.
+//! The `restoreTarget` file, which exists until a member's restore has finished, so that a repeated
+//! `ironkeeper restore` can continue with the same state. `memberState` cannot hold that: a member
+//! starts despite an interrupted restore, and then rewrites that file.
 
 use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};

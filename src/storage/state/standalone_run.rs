@@ -1,6 +1,7 @@
 //! The file `standaloneAfter`: the zxid at which a member was last started as a standalone server.
-//! When it rejoins, its log shows from there whether clients have written. Only the alert `Writes
-//! discarded` and its set-aside files depend on this, and in doubt they have.
+//! When it rejoins, its log from there on shows whether clients have written. If they have, or the
+//! log cannot tell, the member has served alone. Only the alert `Writes discarded` and its
+//! set-aside files depend on this.
 
 use std::path::PathBuf;
 
@@ -25,7 +26,7 @@ fn to_text(zxid: i64) -> String {
     format!("{zxid:016x}\n")
 }
 
-/// Call if the member's history up to `last_zxid` has no writes that it has served alone.
+/// Records the start of a standalone run. Call only if the member has not served alone before.
 pub(in crate::storage) fn record_start(disk: &dyn Disk, layout: &Layout, last_zxid: i64) {
     let path = path(layout);
     let text = to_text(last_zxid);
@@ -39,7 +40,7 @@ pub(super) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     layout::remove_if_present(disk, &path(layout))
 }
 
-/// Whether the log proves that no client has written between that start and `last_zxid`.
+/// Whether the log proves that no client has written between the recorded start and `last_zxid`.
 pub(in crate::storage) fn has_only_read(disk: &dyn Disk, layout: &Layout, last_zxid: i64) -> bool {
     recorded_start(disk, layout).and_then(|start| last_before_write(disk, layout, start))
         == Some(last_zxid)

@@ -76,7 +76,7 @@ pub(in crate::storage) enum Warning {
 }
 
 pub(in crate::storage) enum Obstacle {
-    /// An earlier start has found damage.
+    /// An earlier run has found damage, and the member has not resynced since.
     Recovering,
     Damage(Damage),
     /// The operator has to act. Nothing is recorded.
@@ -126,12 +126,14 @@ impl Plan {
             self.removes_state_files = true;
             return Ok(());
         }
-        // Each is kept even if the other is unreadable.
+        // The plan gets each of the two files that is readable, before an error in the other ends
+        // it.
         let watermark = found.watermark.map(|it| self.watermark = it);
         let state = found.state.map(|it| self.state = it);
         watermark.and(state)?;
         if self.state.condition == Condition::Damaged {
-            // An upgrade from ZooKeeper 3.4 that was first tried without `snapshot.trust.empty`.
+            // Data of ZooKeeper 3.4 may have no snapshot, so a start without `snapshot.trust.empty`
+            // has marked it as damaged. That setting withdraws the mark.
             let is_upgrade =
                 trust_empty && self.state.voters.is_empty() && self.watermark.zxid == 0;
             if !is_upgrade || files.has_snapshot {
@@ -190,8 +192,9 @@ impl Files {
         Ok(())
     }
 
-    /// Invariant 5, for a member. The watermark decides whether a log is missing, since a leader
-    /// may have had it truncated. An operator who deletes the watermark vouches for the logs.
+    /// Invariant 5, for a member. A missing log proves nothing, since a leader may have had it
+    /// truncated: invariant 6 decides that. An operator who deletes the watermark vouches for the
+    /// logs.
     pub fn check_directories(&self) -> Check {
         let is_damage = |mismatch: &Mismatch| match mismatch.problem {
             Problem::MissingLog(_) => false,

@@ -53,8 +53,9 @@ impl Watermark {
         Ok(None)
     }
 
-    /// Reads the watermark of a stopped server. A log that begins in an epoch which is not on
-    /// record is another program's, which may have replaced the history of the boundaries.
+    /// Reads the watermark of a stopped server. If a log begins in an epoch that is not on record,
+    /// another program has written it. That program may have replaced the history, so the recorded
+    /// boundaries are dropped.
     pub fn load_for_replay(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let mut mark = Self::load(disk, layout)?;
         let known = mark.boundaries.keys().copied().fold(mark.current_epoch, i64::max);
@@ -79,7 +80,8 @@ impl Watermark {
         self.boundaries.get(&epoch_of(next)).map(|predecessor| last < *predecessor)
     }
 
-    /// Keeps only the epoch, which is durable even with `forceSync=no`.
+    /// Drops all claims about the log. The epoch stays, since it is durable even with
+    /// `forceSync=no`.
     pub(in crate::storage) fn forget_log(&mut self) {
         *self = Self { current_epoch: self.current_epoch, ..Self::default() };
     }

@@ -44,7 +44,8 @@ impl Replica {
         }
     }
 
-    /// No client could be heard while this process was paused. A leader's lease covers that.
+    /// Extends the session deadlines by a pause of this process, in which it could hear no client.
+    /// A leader with a lease does that in step 2 instead.
     pub(in crate::replica) fn on_pause(&mut self, ms: i64) {
         let is_covered = matches!(self.role, Role::Leading(_)) && self.lease().is_some();
         if !is_covered && let Some(sessions) = self.role.sessions_mut() {
