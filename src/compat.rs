@@ -1,5 +1,6 @@
-//! Released public paths whose items have moved or been renamed. Each module here is re-exported,
-//! hidden, from the module that had the names. Code in this crate uses the current paths.
+//! Released public paths whose items have moved or been renamed, and released functions that the
+//! program no longer calls. Each module here is re-exported, hidden, from the module that had the
+//! names. Code in this crate uses the current paths, and so must a test of the server's safety.
 //! `tests/golden/public-api.txt` lists everything that must keep compiling.
 
 pub mod root {
@@ -22,8 +23,16 @@ pub mod admin {
 
     impl FourLetter for Words {
         fn answer(&mut self, asked: &FourLetterWord, _: &Clients) -> Vec<u8> {
-            self.reply(asked).into_text().into_bytes()
+            self.reply(asked).collect::<String>().into_bytes()
         }
+    }
+
+    /// Answers commands by HTTP, unless that is switched off. Java: `JettyAdminServer`.
+    pub fn start_http(
+        context: &std::sync::Arc<Insight>,
+        https: Option<crate::tls::Server>,
+    ) -> std::io::Result<Option<crate::transport::Listener>> {
+        crate::admin::start_admin_server(context, https, None)
     }
 }
 
@@ -46,6 +55,22 @@ pub mod backoff {
             let (origin, limiter) = self.0.get_or_insert((now, LogLimiter::per_minute()));
             limiter.allows(now.duration_since(*origin).as_millis() as i64)
         }
+    }
+}
+
+pub mod boot {
+    use crate::replica::Boot;
+    use crate::server::boot::{StorageSettings, recover_with};
+    use crate::storage::StorageError;
+    use crate::storage::recovery::RecoveryStats;
+    use crate::tree::{DataTree, Values};
+
+    /// Reads the database, repairing what a crash may have left. Damage is an error.
+    pub fn recover(
+        settings: &StorageSettings,
+        distributed: bool,
+    ) -> Result<(DataTree, Boot, RecoveryStats), StorageError> {
+        recover_with(settings, distributed, &Values::All)
     }
 }
 
@@ -82,6 +107,8 @@ pub mod disk {
 
 pub mod divergence {
     use crate::base::log_limiter::LogLimiter;
+    use crate::quorum::divergence::Divergence;
+    use crate::wire::election::Abstention;
 
     /// Allows one log message per minute, after a grace period. Times are in milliseconds.
     #[derive(Debug, Clone, Copy)]
@@ -99,10 +126,37 @@ pub mod divergence {
             now - self.since >= grace && self.limiter.allows(now)
         }
     }
+
+    impl Divergence {
+        /// The state at startup. `has_gap`: replaying the files revealed a gap in the history.
+        #[doc(hidden)]
+        pub fn at_start(has_gap: bool) -> Self {
+            let mut divergence = Self::default();
+            if has_gap {
+                divergence.require_resync();
+            }
+            divergence
+        }
+
+        /// The epoch and zxid of this server's initial vote.
+        #[doc(hidden)]
+        pub fn candidacy(&mut self, epoch: i64, last_zxid: i64, now: i64) -> (i64, i64) {
+            self.abstention(now).map_or((epoch, last_zxid), Abstention::vote)
+        }
+    }
 }
 
 pub mod facts {
     pub use crate::admin::AdminContext as Insight;
+}
+
+pub mod history {
+    use crate::wire::{Reader, Record, TxnDigest, TxnRecord};
+
+    /// The digest in a transaction as logged.
+    pub fn digest_of(txn: &[u8]) -> Option<TxnDigest> {
+        TxnRecord::read(&mut Reader::new(txn)).ok()?.digest
+    }
 }
 
 pub mod host {
@@ -220,11 +274,42 @@ pub mod read {
     pub use crate::pipeline::reply::{error as put_bare_reply, event as put_event};
 }
 
+pub mod recovery {
+    use crate::storage::recovery::recover_verified;
+    use crate::storage::{Disk, Layout, Recovered, RecoveryOptions, Result};
+    use crate::tree::Values;
+
+    /// Loads the database. Unlike a server, it tolerates a gap, and only reports it.
+    pub fn recover(
+        disk: &dyn Disk,
+        layout: &Layout,
+        options: &RecoveryOptions,
+        clock: &dyn Fn() -> i64,
+    ) -> Result<Recovered> {
+        recover_verified(disk, layout, options, &Values::All, clock, None)
+    }
+}
+
 pub mod replica {
+    use crate::replica::{Cx, Event, Outputs};
     pub use crate::replica::{
         Replica as Node, ReplicaReport as NodeReport, ReplicaSettings as NodeSettings,
         Sequencer as Authority, UnreachableCause as Silence,
     };
+
+    impl Node {
+        /// The sessions of this server's clients, whether or not they are local sessions.
+        #[doc(hidden)]
+        pub fn local_sessions(&self) -> std::collections::BTreeMap<i64, crate::pipeline::ConnId> {
+            self.connected_sessions()
+        }
+
+        /// Takes one event. What has become ready by it is applied by [`Self::commit`].
+        #[doc(hidden)]
+        pub fn step(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
+            self.handle(event.into(), cx, out);
+        }
+    }
 }
 
 pub mod reply {
@@ -244,6 +329,47 @@ pub mod server {
 
 pub mod session {
     pub use crate::session::TrackerKind as Kind;
+    use crate::session::generate_password;
+
+    /// Whether `password` is the one that Java issues for the session. Ignores session secrets.
+    pub fn check_password(session: i64, password: Option<&[u8]>) -> bool {
+        session != 0 && password == Some(&generate_password(session))
+    }
+}
+
+pub mod snap_store {
+    use std::path::Path;
+
+    use crate::storage::snap_store::load_newest_with;
+    use crate::storage::{Disk, Result, SnapshotFile};
+    use crate::tree::{DataTree, TreeOptions, Values};
+
+    pub fn load_newest(
+        disk: &dyn Disk,
+        dir: &Path,
+        log_dir: &Path,
+        options: TreeOptions,
+    ) -> Result<Option<(SnapshotFile, DataTree)>> {
+        load_newest_with(disk, dir, log_dir, options.keeping(&Values::All))
+    }
+}
+
+pub mod snapshot {
+    use std::io::{self, Read};
+
+    use crate::storage::snapshot::{read_stream_with, read_upload};
+    use crate::tree::{DataTree, TreeOptions};
+
+    /// Reads a snapshot file whose name is not known.
+    pub fn read_nameless(input: impl Read, options: TreeOptions) -> io::Result<DataTree> {
+        read_upload(input, options, usize::MAX)
+    }
+
+    /// Reads a snapshot that a leader sends, up to and including its signature; not a byte more is
+    /// taken from `input`, which should be buffered. `zxid` is that of the SNAP packet.
+    pub fn read_stream(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
+        read_stream_with(input, zxid, options, 0).map(|(tree, _)| tree)
+    }
 }
 
 pub mod sync_plan {
@@ -314,11 +440,99 @@ pub mod tools {
 }
 
 pub mod tree {
+    use std::collections::VecDeque;
+
     pub use crate::tree::Znode as Node;
+    use crate::tree::{ContainerScan, DataTree, Descent, NodeId};
+
+    impl DataTree {
+        /// How many nodes are below a node.
+        #[doc(hidden)]
+        pub fn descendant_count(&self, id: NodeId) -> usize {
+            self.count_descendants(id, || ())
+        }
+
+        #[doc(hidden)]
+        pub fn expired_containers(&self, now: i64, max_never_used: i64) -> VecDeque<NodeId> {
+            let mut found = VecDeque::new();
+            self.scan_containers(
+                ContainerScan::default(),
+                usize::MAX,
+                (now, max_never_used),
+                &mut found,
+            );
+            found
+        }
+
+        #[doc(hidden)]
+        pub fn descent_of(&self, later: &DataTree) -> Descent {
+            self.descent_given(later, 0)
+        }
+    }
 }
 
 pub mod wire_quorum {
+    use std::io::{self, Read};
+    use std::sync::Arc;
+
     pub use crate::storage::snapshot::STREAM_SIGNATURE as SNAP_SIGNATURE;
+    use crate::wire::jute::{self, DecodeError};
+    use crate::wire::{Id, QuorumPacket};
+
+    impl QuorumPacket {
+        /// Reads exactly one packet off a stream, so that what follows it stays there: give it a
+        /// buffered stream. `max_buffer` bounds every length inside (`jute.maxbuffer` plus extra).
+        /// A malformed packet is an error of kind `InvalidData`; the link cannot be used after it.
+        #[doc(hidden)]
+        pub fn read_from(stream: &mut impl Read, max_buffer: usize) -> io::Result<Self> {
+            let kind = i32::from_be_bytes(read_array(stream)?);
+            let zxid = i64::from_be_bytes(read_array(stream)?);
+            let data = read_buffer(stream, max_buffer)?.map(Arc::from);
+            let authinfo = match read_length(stream, max_buffer)? {
+                None => None,
+                // No reservation by the announced count: it is the peer's word only.
+                Some(n) => {
+                    Some((0..n).map(|_| read_id(stream, max_buffer)).collect::<io::Result<_>>()?)
+                }
+            };
+            Ok(Self { kind, zxid, data, authinfo })
+        }
+    }
+
+    fn read_array<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        stream.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn read_length(stream: &mut impl Read, max: usize) -> io::Result<Option<usize>> {
+        match i32::from_be_bytes(read_array(stream)?) {
+            -1 => Ok(None),
+            n if n < 0 || n as usize > max => {
+                Err(io::Error::new(io::ErrorKind::InvalidData, DecodeError::UnreasonableLength(n)))
+            }
+            n => Ok(Some(n as usize)),
+        }
+    }
+
+    fn read_buffer(stream: &mut impl Read, max: usize) -> io::Result<Option<Vec<u8>>> {
+        let Some(n) = read_length(stream, max)? else { return Ok(None) };
+        // Grows with what really arrives: a lying length costs its sender, not us.
+        let mut bytes = Vec::with_capacity(n.min(64 * 1024));
+        stream.take(n as u64).read_to_end(&mut bytes)?;
+        if bytes.len() < n {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(Some(bytes))
+    }
+
+    fn read_id(stream: &mut impl Read, max: usize) -> io::Result<Id> {
+        let mut text = || -> io::Result<String> {
+            let bytes = read_buffer(stream, max)?.unwrap_or_default();
+            Ok(jute::text(&bytes).into_owned())
+        };
+        Ok(Id::new(&text()?, &text()?))
+    }
 }
 
 impl crate::base::metrics::SummarySet {
@@ -342,6 +556,22 @@ mod tests {
     use super::backoff::Seldom;
     use super::divergence::Reminder;
     use super::net::{ListenAddress, bind};
+    use crate::quorum::divergence::Divergence;
+    use crate::session::{check_password, generate_password};
+
+    #[test]
+    fn a_gap_at_the_start_makes_the_candidacy_an_abstention() {
+        let candidacy = |has_gap| Divergence::at_start(has_gap).candidacy(6, 9, 0);
+        assert_eq!([false, true].map(candidacy), [(6, 9), (0, -1)]);
+    }
+
+    #[test]
+    fn session_zero_has_no_password() {
+        assert!(check_password(7, Some(&generate_password(7))));
+        assert!(!check_password(7, Some(&generate_password(8))));
+        assert!(!check_password(7, None));
+        assert!(!check_password(0, Some(&generate_password(0))));
+    }
 
     #[test]
     fn a_bound_socket_listens_until_it_is_shut_down() {

@@ -121,15 +121,8 @@ pub fn start_metrics(context: &Arc<AdminContext>) -> io::Result<Option<Listener>
     http::open(&http_config, Metrics::new(Arc::clone(context)), |_| {}).map(Some)
 }
 
-/// Answers commands by HTTP, unless that is switched off. Java: `JettyAdminServer`.
-pub fn start_http(
-    context: &Arc<AdminContext>,
-    https: Option<tls::Server>,
-) -> io::Result<Option<Listener>> {
-    start_admin_server(context, https, None)
-}
-
-/// Like [`start_http`], sharing the truststore and the revocation caches of the client port.
+/// Answers commands over HTTP, unless that is disabled. It shares the truststore and the revocation
+/// caches of `client_port`. Java: `JettyAdminServer`.
 pub(crate) fn start_admin_server(
     context: &Arc<AdminContext>,
     https: Option<tls::Server>,

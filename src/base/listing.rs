@@ -73,6 +73,7 @@ impl Listing {
         self.0.is_empty()
     }
 
+    #[cfg(test)]
     pub fn into_text(self) -> String {
         self.collect()
     }

@@ -7,13 +7,11 @@ use std::sync::Arc;
 use crate::base::buffer_pool;
 use crate::wire::{Reader, Record, Txn, TxnDigest, TxnRecord, follows};
 
+#[doc(hidden)]
+pub use crate::compat::history::*;
+
 /// The memory of a transaction besides its bytes.
 const ENTRY_BYTES: usize = 56;
-
-/// The digest in a transaction as logged.
-pub fn digest_of(txn: &[u8]) -> Option<TxnDigest> {
-    TxnRecord::read(&mut Reader::new(txn)).ok()?.digest
-}
 
 /// The tree's digest after these transactions, given newest first. A failed one has no digest and
 /// changes nothing; any other without a digest was logged with `digest.enabled=false`.

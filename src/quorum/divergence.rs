@@ -71,11 +71,6 @@ pub struct Divergence {
 }
 
 impl Divergence {
-    /// The state at startup. `has_gap`: replaying the files revealed a gap in the history.
-    pub fn at_start(has_gap: bool) -> Self {
-        Self { replaces_history: has_gap, ..Self::default() }
-    }
-
     /// Handles a proven mismatch. `has_quorum`: a quorum without this server has the leader's data.
     pub fn differs(&mut self, leadership: Leadership, has_quorum: bool, now: i64) -> Remedy {
         let remedy = match self.tried {
@@ -160,6 +155,11 @@ impl Divergence {
         self.replaces_history
     }
 
+    /// Gives up the local history for the next leader's snapshot.
+    pub(crate) fn require_resync(&mut self) {
+        self.replaces_history = true;
+    }
+
     /// Records that the leader's snapshot has replaced the local history.
     pub fn taken_over(&mut self, leadership: Leadership) {
         self.replaces_history = false;
@@ -182,11 +182,6 @@ impl Divergence {
     pub(crate) fn abstention(&self, now: i64) -> Option<Abstention> {
         let is_in_doubt = self.conflict.as_ref().is_some_and(|c| now < c.abstains_until);
         (self.stays_out() || self.replaces_history || is_in_doubt).then_some(Abstention::Total)
-    }
-
-    /// The epoch and zxid of this server's initial vote.
-    pub fn candidacy(&mut self, epoch: i64, last_zxid: i64, now: i64) -> (i64, i64) {
-        self.abstention(now).map_or((epoch, last_zxid), Abstention::vote)
     }
 
     /// Records that a leadership does not know an epoch in this server's log. If that persists for
@@ -221,7 +216,7 @@ impl Divergence {
     pub fn comes_after(&mut self, epoch_before: i64, leadership: Leadership) -> bool {
         let descends = self.lossy_epoch.take_if(|epoch| *epoch <= epoch_before).is_some();
         if descends {
-            self.replaces_history = true;
+            self.require_resync();
             self.tried = Some((Remedy::TakeOver, leadership));
         }
         descends
@@ -278,13 +273,13 @@ mod tests {
     fn remedies_escalate_and_terminate() {
         let mut divergence = Divergence::default();
         assert_eq!(divergence.differs(FIRST, false, 0), Remedy::LookElsewhere);
-        assert_eq!(divergence.candidacy(6, 9, 0), (6, 9));
+        assert_eq!(divergence.abstention(0), None);
         let shunned = Shunned { epoch: 7, until: 2_000 };
         assert_eq!(divergence.shunned(1_999), BTreeMap::from([(3, shunned)]));
         assert!(divergence.shunned(2_000).is_empty());
         assert_eq!(divergence.differs(NEXT, true, 2_500), Remedy::TakeOver);
         assert!(divergence.takes_over());
-        assert_eq!(divergence.candidacy(6, 9, 0), (0, -1));
+        assert_eq!(divergence.abstention(60_000), Some(Abstention::Total));
         divergence.taken_over(NEXT);
         assert!(!divergence.takes_over());
         assert_eq!(divergence.differs(NEXT, false, 3_000), Remedy::GoOn);
@@ -327,13 +322,6 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_a_gap_abstains_in_every_election() {
-        let mut divergence = Divergence::at_start(true);
-        assert!(divergence.takes_over());
-        assert_eq!([0, 60_000].map(|now| divergence.candidacy(6, 9, now)), [(0, -1); 2]);
-    }
-
-    #[test]
     fn an_inconclusive_mismatch_costs_one_snapshot_per_leadership() {
         let mut divergence = Divergence::default();
         assert!(divergence.may_differ(FIRST) && !divergence.takes_over());
@@ -346,8 +334,8 @@ mod tests {
     fn a_possibly_diverged_server_abstains_until_the_timeout() {
         let mut divergence = Divergence::default();
         divergence.unknown_to(FIRST, 50, 100);
-        assert_eq!(divergence.candidacy(12, 9, 149), (0, -1));
-        assert_eq!(divergence.candidacy(12, 9, 150), (12, 9), "the others may need this server");
+        assert_eq!(divergence.abstention(149), Some(Abstention::Total));
+        assert_eq!(divergence.abstention(150), None, "the others may need this server");
     }
 
     #[test]

@@ -307,7 +307,8 @@ impl Driver {
 }
 
 impl Replica {
-    fn handle(&mut self, input: Input, cx: Cx<'_>, out: &mut Outputs) {
+    /// Takes one input. [`Replica::commit`] applies what it has committed.
+    pub(crate) fn handle(&mut self, input: Input, cx: Cx<'_>, out: &mut Outputs) {
         self.now = cx.now.mono;
         if let Some(failover) = &mut self.failover {
             failover.timeouts.advance(cx.now.mono);
@@ -336,11 +337,6 @@ impl Replica {
         }
         self.snapshots.advance(cx.now.mono);
         self.maybe_snapshot(&cx.db.tree, out);
-    }
-
-    /// Takes one event. What has become ready by it is applied by [`Replica::commit`].
-    pub fn step(&mut self, event: Event, cx: Cx<'_>, out: &mut Outputs) {
-        self.handle(event.into(), cx, out);
     }
 }
 

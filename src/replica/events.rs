@@ -12,7 +12,7 @@ use crate::tree::DataTree;
 use crate::wire::election::Notification;
 use crate::wire::quorum::QuorumPacket;
 
-/// An input of [`Replica::step`].
+/// An input of a replica.
 #[derive(Debug)]
 pub enum Event {
     Io(Vec<IoEvent>),

@@ -624,8 +624,8 @@ impl Replica {
         self.reap_containers(cx, out);
     }
 
-    /// Sessions of this server's clients, for reports.
-    pub fn local_sessions(&self) -> BTreeMap<i64, ConnId> {
+    /// The connection of each session that has one to this server.
+    pub(crate) fn connected_sessions(&self) -> BTreeMap<i64, ConnId> {
         self.connections.list()
     }
 }

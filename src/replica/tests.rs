@@ -514,7 +514,7 @@ fn a_local_session_is_closed_behind_what_it_has_asked_before() {
     let [ToIo::Replies { entries, .. }] = &told[..] else { panic!("{told:?}") };
     let answered = entries.iter().map(|entry| (entry.slot, entry.then_close));
     assert!(answered.eq([(1, false), (2, false), (3, true)]), "{entries:?}");
-    assert!(bench.replica().local_sessions().is_empty());
+    assert!(bench.replica().connected_sessions().is_empty());
 }
 
 #[test]
@@ -564,7 +564,7 @@ fn a_connection_waits_for_the_answer_to_its_own_revalidation() {
     for conn in conns {
         let answer = Revalidated { session_id, valid: true }.to_bytes();
         bench.hear(link, QuorumPacket::new(packet::REVALIDATE, 0, answer));
-        assert_eq!(bench.replica().local_sessions(), BTreeMap::from([(session_id, conn)]));
+        assert_eq!(bench.replica().connected_sessions(), BTreeMap::from([(session_id, conn)]));
     }
     assert!(bench.told().iter().any(|m| matches!(m, ToIo::Close { conn: ConnId(1), .. })));
 }

@@ -35,6 +35,9 @@ use crate::tls;
 use crate::transport::listener;
 use crate::tree::{DataTree, OwnerRules, Seed, TreeOptions, Values};
 
+#[doc(hidden)]
+pub use crate::compat::boot::*;
+
 /// How long the data may still be those of a server that ends: it takes time to give back memory.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 /// When one that still listens for clients is taken to go on. `zkServer.sh start` looks for a
@@ -235,13 +238,6 @@ pub(crate) fn try_lock_directories(
 }
 
 /// Reads the database, repairing what a crash may have left. Damage is an error.
-pub fn recover(
-    settings: &StorageSettings,
-    distributed: bool,
-) -> Result<(DataTree, Boot, RecoveryStats), StorageError> {
-    recover_with(settings, distributed, &Values::All)
-}
-
 pub(crate) fn recover_with(
     settings: &StorageSettings,
     distributed: bool,
@@ -256,7 +252,13 @@ pub(crate) fn recover_with(
     Ok((recovered.tree, boot, recovered.stats))
 }
 
-/// Opens the data directory of a server that starts. Unlike [`recover`], this lets a damaged
+/// The tree in a member's files, as `ironkeeper check` reads it.
+#[cfg(feature = "internals")]
+pub fn load_member(settings: &StorageSettings) -> Result<DataTree, StorageError> {
+    recover_with(settings, true, &Values::All).map(|(tree, ..)| tree)
+}
+
+/// Opens the data directory of a server that starts. Unlike [`recover_with`], this lets a damaged
 /// ensemble member start as recovering.
 pub fn open(
     settings: &StorageSettings,
@@ -524,7 +526,7 @@ mod tests {
         use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code};
         let (disk, layout) = (storage::mem_disk::MemDisk::new().shared(), Layout::new("/d", None));
         let settings = StorageSettings { disk, layout, ..storage_settings(&Config::defaults()) };
-        recover(&settings, true).unwrap();
+        recover_with(&settings, true, &Values::All).unwrap();
         for zxid in [1, 3] {
             let (disk, dir) = (settings.disk.clone(), settings.layout.log_dir());
             let options = LogOptions { preallocate: 0, ..settings.log };
@@ -534,7 +536,7 @@ mod tests {
             log.commit().unwrap();
         }
         for distributed in [false, true] {
-            let error = recover(&settings, distributed).err();
+            let error = recover_with(&settings, distributed, &Values::All).err();
             assert!(matches!(error, Some(StorageError::Gap { last: 1, next: 3, .. })), "{error:?}");
         }
     }

@@ -14,7 +14,7 @@ pub(crate) mod unconfirmed;
 
 pub use expiry::ExpiryQueue;
 pub use learner::LearnerSessionTracker;
-pub use password::{check_password, generate_password};
+pub use password::generate_password;
 use table::SessionTable;
 pub use table::{ExpiryDump, Owner};
 pub use tracker::{SessionTracker, TrackerKind};

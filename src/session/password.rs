@@ -18,11 +18,6 @@ pub fn generate_password(session: i64) -> [u8; 16] {
     password
 }
 
-/// Whether `password` proves a claim to the session.
-pub fn check_password(session: i64, password: Option<&[u8]>) -> bool {
-    session != 0 && password == Some(&generate_password(session))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -41,13 +36,5 @@ mod tests {
                 generate_password(session).iter().map(|b| format!("{b:02x}")).collect();
             assert_eq!(got, want, "{session:#x}");
         }
-    }
-
-    #[test]
-    fn session_zero_has_no_password() {
-        assert!(check_password(7, Some(&generate_password(7))));
-        assert!(!check_password(7, Some(&generate_password(8))));
-        assert!(!check_password(7, None));
-        assert!(!check_password(0, Some(&generate_password(0))));
     }
 }

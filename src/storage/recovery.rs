@@ -19,6 +19,9 @@ use super::txnlog;
 use crate::tree::{DataTree, FrozenTree, TreeOptions, Values};
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, counter_of, epoch_of, epoch_start};
 
+#[doc(hidden)]
+pub use crate::compat::recovery::*;
+
 /// The most that a replay keeps in memory for learners. They get the rest from the logs.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
@@ -101,19 +104,17 @@ pub enum Flaw {
     Digest { zxid: i64 },
 }
 
-/// Brings the database back, and only reports a gap in [`RecoveryStats::flaw`]. `clock` returns
-/// milliseconds, for the statistics alone.
-pub fn recover(
-    disk: &dyn Disk,
-    layout: &Layout,
-    options: &RecoveryOptions,
-    clock: &dyn Fn() -> i64,
-) -> Result<Recovered> {
-    recover_verified(disk, layout, options, &Values::All, clock, None)
+/// Loads the snapshot and the logs as a starting server does, without its checks of other files.
+#[cfg(feature = "internals")]
+pub fn replay(disk: &dyn Disk, layout: &Layout, options: &RecoveryOptions) -> Result<Recovered> {
+    let watermark = Watermark::load_for_replay(disk, layout)?;
+    recover_verified(disk, layout, options, &Values::All, &|| 0, Some(&watermark))
 }
 
-/// As [`recover`]. With a watermark, a missing transaction is an error, and no log is modified.
-pub(super) fn recover_verified(
+/// Loads the newest snapshot, and replays the logs. A server always passes a watermark, even an
+/// empty one: a missing transaction is then an error, and no log is modified. `clock` returns
+/// milliseconds, for the statistics alone.
+pub(crate) fn recover_verified(
     disk: &dyn Disk,
     layout: &Layout,
     options: &RecoveryOptions,

@@ -22,7 +22,7 @@ fn dirs() -> Layout {
 }
 
 fn recovered(mem: &MemDisk) -> Result<Recovered> {
-    recover(mem, &dirs(), &RecoveryOptions::default(), &|| 0)
+    replay(mem, &dirs(), &RecoveryOptions::default())
 }
 
 fn worker(mem: &MemDisk, last_zxid: i64) -> LogWorker {
@@ -98,7 +98,7 @@ fn as_many_transactions_are_kept_as_wanted() {
     let mem = written(5, &[]);
     for (committed_log, kept) in [(0, 0..0), (2, 4..6), (9, 1..6)] {
         let options = RecoveryOptions { committed_log, ..RecoveryOptions::default() };
-        let got = recover(&mem, &dirs(), &options, &|| 0).unwrap();
+        let got = replay(&mem, &dirs(), &options).unwrap();
         assert!(got.committed.iter().map(|(zxid, _)| *zxid).eq(kept), "{:?}", got.committed);
     }
 }
@@ -111,7 +111,7 @@ fn an_empty_directory_is_doubted_without_autocreate() {
         if marker {
             mem.poke(&dirs().initialize(), 0, b"");
         }
-        let got = recover(&mem, &dirs(), &options, &|| 0).unwrap();
+        let got = replay(&mem, &dirs(), &options).unwrap();
         assert_eq!((got.last_zxid, got.tree.last_zxid()), (last_zxid, last_zxid));
         assert_eq!(got.snapshot.is_some(), marker);
     }
@@ -124,7 +124,7 @@ fn zookeeper_2325_3056_logs_without_a_snapshot() {
     let error = recovered(&mem).unwrap_err().to_string();
     assert!(error.contains("No snapshot found, but there are log entries."), "{error}");
     assert!(error.contains("the logs reach 0x3"), "{error}");
-    let got = recover(&mem, &dirs(), &trusting(), &|| 0).unwrap();
+    let got = replay(&mem, &dirs(), &trusting()).unwrap();
     assert_eq!((got.last_zxid, history(&got.tree).len()), (3, 3));
     // The next start need not be told; and a leader can still have the log cut.
     assert_eq!(recovered(&mem).unwrap().last_zxid, 3);
@@ -144,7 +144,7 @@ fn logs_without_their_beginning_get_a_snapshot_of_what_they_made() {
     ] {
         mem.remove(&dir.join(name)).unwrap();
     }
-    let got = recover(&mem, &dirs(), &trusting(), &|| 0).unwrap();
+    let got = replay(&mem, &dirs(), &trusting()).unwrap();
     assert_eq!((got.snapshot.unwrap().zxid, got.last_zxid), (9, 9));
     assert_eq!(history(&recovered(&mem).unwrap().tree), history(&got.tree));
 }
@@ -170,7 +170,7 @@ fn half_a_snapshot_is_none_if_the_logs_are_to_be_believed() {
         let bytes = if half.ends_with("gz") { b"\x1f\x8b\x08" } else { &b"ZKSN, and no end"[..] };
         mem.poke(&dirs().snap_dir().join(half), 0, bytes);
         assert!(matches!(recovered(&mem), Err(StorageError::NoSnapshot { last_logged: 9, .. })));
-        match recover(&mem, &dirs(), &trusting(), &|| 0) {
+        match replay(&mem, &dirs(), &trusting()) {
             Ok(got) => assert!(starts && got.last_zxid == 9, "{half}"),
             Err(StorageError::NoValidSnapshot { .. }) => assert!(!starts, "{half}"),
             Err(e) => panic!("{half}: {e}"),
@@ -210,7 +210,7 @@ fn when_all_snapshots_are_damaged_nothing_starts() {
     assert!(matches!(recovered(&mem), Err(StorageError::NoValidSnapshot { zxid: 0, .. })));
     mem.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
     // The log has its last transaction; what was before the log nobody knows.
-    let trusted = recover(&mem, &dirs(), &trusting(), &|| 0);
+    let trusted = replay(&mem, &dirs(), &trusting());
     assert!(matches!(trusted, Err(StorageError::NoValidSnapshot { zxid: 3, .. })));
     let mut file = mem.open_write(&dirs().snap_dir().join("snapshot.3")).unwrap();
     file.set_len(100).unwrap();
@@ -352,6 +352,7 @@ fn what_a_learner_lacks_is_read_from_what_it_has() {
 /// Digests show a gap between epochs, too.
 #[test]
 fn unverified_recovery_reports_where_a_gap_is() {
+    let recovered = |mem: &MemDisk| recover(mem, &dirs(), &RecoveryOptions::default(), &|| 0);
     let mem = written(9, &[3, 6]);
     let (log_dir, snap_dir) = (dirs().log_dir(), dirs().snap_dir());
     assert_eq!(recovered(&mem).unwrap().stats.flaw, None);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::log_reader::LogFile;
 use super::manifest::{Finding, Manifest};
 use super::mem_disk::{Fault, MemDisk, Unsynced};
+use super::recovery::replay;
 use super::state::watermark::Watermark;
 use super::verify::Defect;
 use super::*;
@@ -37,7 +38,7 @@ impl Store {
     /// `snapshot.0`, `log.1` with zxids 1 to 4, and an open `log.5` with 5 to 8.
     fn new() -> Self {
         let mem = MemDisk::new();
-        recover(&mem, &dirs(), &RecoveryOptions::default(), &|| 0).unwrap();
+        replay(&mem, &dirs(), &RecoveryOptions::default()).unwrap();
         let log = LogOptions { preallocate: 4096, ..LogOptions::default() };
         let mut worker = LogWorker::new(mem.shared(), dirs(), log, SnapshotOptions::default(), 0);
         let manifest = Arc::new(Manifest::scan(&mem, &dirs(), 0, 0).unwrap());
@@ -80,7 +81,7 @@ impl Store {
 
     fn restart(&self, unsynced: Unsynced) -> i64 {
         self.mem.crash(unsynced);
-        let recovered = recover(&self.mem, &dirs(), &RecoveryOptions::default(), &|| 0).unwrap();
+        let recovered = replay(&self.mem, &dirs(), &RecoveryOptions::default()).unwrap();
         assert_eq!(recovered.stats.flaw, None);
         recovered.last_zxid
     }
@@ -328,7 +329,7 @@ fn files_written_by_java_have_no_defects() {
                 &disk::read_all(&RealDisk, &from.join(&file.name)).unwrap(),
             );
         }
-        let Ok(found) = recover(&mem, &dirs(), &RecoveryOptions::default(), &|| 0) else {
+        let Ok(found) = replay(&mem, &dirs(), &RecoveryOptions::default()) else {
             continue;
         };
         mem.poke(&path("snapshot.7f00000000"), 0, &snapshot::HEADER);

@@ -253,7 +253,8 @@ fn is_movable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<bool> {
 mod tests {
     use super::*;
     use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
-    use crate::storage::{LogCommand, LogEvent, LogOptions, LogWorker, RecoveryOptions, recover};
+    use crate::storage::recovery::replay;
+    use crate::storage::{LogCommand, LogEvent, LogOptions, LogWorker, RecoveryOptions};
     use crate::tree::{DataTree, TreeOptions};
     use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code};
 
@@ -273,7 +274,7 @@ mod tests {
     /// Transactions up to 7 in two logs, and a snapshot with the same name as the leader's.
     fn old_history(layout: &Layout) -> MemDisk {
         let mem = MemDisk::new();
-        recover(&mem, layout, &RecoveryOptions::default(), &|| 0).unwrap();
+        replay(&mem, layout, &RecoveryOptions::default()).unwrap();
         let mut worker = worker(&mem, layout, 0);
         for zxid in 1..=7 {
             let header = TxnHeader { client_id: 1, cxid: 2, zxid, time: 3, op: code::ERROR };
@@ -325,7 +326,7 @@ mod tests {
                 mem.fail(nth, fault);
                 let done = replace_in(&mem, layout).is_ok();
                 mem.crash(Unsynced::Some(nth));
-                match recover(&mem, layout, &RecoveryOptions::default(), &|| 0).unwrap().last_zxid {
+                match replay(&mem, layout, &RecoveryOptions::default()).unwrap().last_zxid {
                     7 if !done => {
                         old += 1;
                         for (root, before) in roots(layout).iter().zip(&before) {

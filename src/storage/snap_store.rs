@@ -15,6 +15,9 @@ use super::snapshot::{self, TERMINATOR};
 use crate::base::handoff::{self, Pass};
 use crate::tree::{DataTree, FrozenTree, LoadOptions, TreeOptions, Values};
 
+#[doc(hidden)]
+pub use crate::compat::snap_store::*;
+
 /// Bytes handed to the medium at once.
 const CHUNK: usize = 256 << 10;
 /// Bytes by which a snapshot's file is given more length.
@@ -359,16 +362,7 @@ fn mend_end(disk: &dyn Disk, file: &SnapshotFile) {
 /// Loads the newest snapshot that can be loaded. Others are skipped with a warning, but what
 /// a finished one held must be in an older one and the logs, up to its last transaction: a leader
 /// may have sent it. `None` if none was ever finished.
-pub fn load_newest(
-    disk: &dyn Disk,
-    dir: &Path,
-    log_dir: &Path,
-    options: TreeOptions,
-) -> Result<Option<(SnapshotFile, DataTree)>> {
-    load_newest_with(disk, dir, log_dir, options.keeping(&Values::All))
-}
-
-pub(super) fn load_newest_with(
+pub(crate) fn load_newest_with(
     disk: &dyn Disk,
     dir: &Path,
     log_dir: &Path,

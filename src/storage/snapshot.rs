@@ -19,6 +19,9 @@ use crate::tree::{
 use crate::wire::jute::text;
 use crate::wire::{Acl, Put, Reader, Record, StatPersisted};
 
+#[doc(hidden)]
+pub use crate::compat::snapshot::*;
+
 /// "ZKSN", version 2, database id −1.
 pub const HEADER: [u8; 16] = *b"ZKSN\x00\x00\x00\x02\xff\xff\xff\xff\xff\xff\xff\xff";
 /// The path that ends the nodes, and that ends each seal.
@@ -146,7 +149,7 @@ pub fn read_file(input: impl Read, zxid: i64, options: TreeOptions) -> io::Resul
     read_with(input, Some(zxid), options.keeping(&Values::All))
 }
 
-/// As [`read_file`], or without a zxid as [`read_nameless`].
+/// As [`read_file`]. Without a zxid, the file has to say itself how far it goes.
 pub(crate) fn read_with(
     input: impl Read,
     zxid: Option<i64>,
@@ -155,13 +158,8 @@ pub(crate) fn read_with(
     read_sealed(input, zxid, options, usize::MAX)
 }
 
-/// As [`read_file`], of a file whose name is not known: it has to say itself how far it goes.
-pub fn read_nameless(input: impl Read, options: TreeOptions) -> io::Result<DataTree> {
-    read_upload(input, options, usize::MAX)
-}
-
-/// As [`read_nameless`], for untrusted input: no path, data or ACL may exceed `max_field` bytes.
-/// A server's own files have no such limit, so that lowering `jute.maxbuffer` loses no data.
+/// Reads a nameless file from untrusted input: no path, data or ACL may exceed `max_field` bytes. A
+/// server's own files have no such limit, so that lowering `jute.maxbuffer` loses no data.
 pub(crate) fn read_upload(
     input: impl Read,
     options: TreeOptions,
@@ -206,20 +204,30 @@ pub(super) fn measure(input: impl Read, values: &Values) -> io::Result<usize> {
     Ok(bytes)
 }
 
-/// Reads a snapshot that a leader sends, up to and including its signature; not a byte more is
-/// taken from `input`, which should be buffered. `zxid` is that of the SNAP packet.
-pub fn read_stream(input: impl Read, zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
-    Decoder::new(input, 0, false).stream(zxid, options)
-}
-
-/// As [`read_stream`], but faster, because it reads ahead. Also returns how many bytes of the last
-/// read follow the snapshot.
+/// Reads a snapshot that a leader sends, up to and including its signature. `zxid` is that of the
+/// SNAP packet. It reads ahead, so it also returns how many bytes of the last read follow the
+/// snapshot.
 pub(crate) fn read_stream_ahead(
     input: impl Read,
     zxid: i64,
     options: TreeOptions,
 ) -> io::Result<(DataTree, usize)> {
-    let mut decoder = Decoder::new(input, READ_CHUNK, false);
+    read_stream_with(input, zxid, options, READ_CHUNK)
+}
+
+/// Decodes a leader's snapshot as a learner does.
+#[cfg(feature = "internals")]
+pub fn receive(bytes: &[u8], zxid: i64, options: TreeOptions) -> io::Result<DataTree> {
+    read_stream_ahead(bytes, zxid, options).map(|(tree, _)| tree)
+}
+
+pub(crate) fn read_stream_with(
+    input: impl Read,
+    zxid: i64,
+    options: TreeOptions,
+    ahead: usize,
+) -> io::Result<(DataTree, usize)> {
+    let mut decoder = Decoder::new(input, ahead, false);
     let tree = decoder.stream(zxid, options)?;
     Ok((tree, decoder.filled - decoder.taken))
 }

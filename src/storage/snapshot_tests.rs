@@ -246,7 +246,7 @@ fn random_damage_is_an_error_never_a_panic() {
         let damaged = file != file_of(&tree, true);
         assert!(!damaged || read(&file).is_err());
         // A stream has no checksum: TCP is trusted. It only must not bring anything down.
-        let _ = read_stream(&stream[..], 0x42, TreeOptions::default());
+        let _ = receive(&stream, 0x42, TreeOptions::default());
     }
 }
 
@@ -264,6 +264,6 @@ fn a_stream_comes_back_and_not_a_byte_after_it_is_taken() {
         assert_eq!(input, b"the next packet");
         let signature = bytes.len() - 20;
         bytes[signature] ^= 1;
-        assert!(read_stream(&bytes[..], 0x42, TreeOptions::default()).is_err());
+        assert!(receive(&bytes, 0x42, TreeOptions::default()).is_err());
     }
 }

@@ -176,7 +176,7 @@ impl DataTree {
         self.slab.places() / CHUNK + SEGMENTS + self.acls.capacity()
     }
 
-    /// The number of znodes that [`Self::descendant_count`] visits, up to `limit`.
+    /// The number of znodes that [`Self::count_descendants`] visits, up to `limit`.
     pub(crate) fn count_cost(&self, id: NodeId, limit: usize) -> usize {
         match self.slab.get(id).num_children() {
             _ if id == self.root => 0,
@@ -272,12 +272,7 @@ impl DataTree {
         self.has_many_children(id).then(|| self.listings.get(id, encode))
     }
 
-    /// How many nodes are below a node.
-    pub fn descendant_count(&self, id: NodeId) -> usize {
-        self.count_descendants(id, || ())
-    }
-
-    /// [`Self::descendant_count`], which calls `step` for each znode that it visits.
+    /// How many znodes are below a znode. Calls `step` for each one that it visits.
     pub(crate) fn count_descendants(&self, id: NodeId, mut step: impl FnMut()) -> usize {
         match id == self.root {
             true => self.slab.len() - 1,
@@ -483,22 +478,10 @@ impl DataTree {
         self.history.replayed();
     }
 
-    /// Nodes that the container manager should try to delete: childless containers which
-    /// had children, or never had any for longer than `max_never_used` ms (0: those stay), and
-    /// childless TTL nodes whose time is over. `now` is wall clock in ms.
-    pub fn expired_containers(&self, now: i64, max_never_used: i64) -> VecDeque<NodeId> {
-        let mut found = VecDeque::new();
-        self.scan_containers(
-            ContainerScan::default(),
-            usize::MAX,
-            (now, max_never_used),
-            &mut found,
-        );
-        found
-    }
-
-    /// One step of [`Self::expired_containers`]: adds those of the next `count` znodes to `found`.
-    /// Returns where to continue.
+    /// Examines the next `count` containers and TTL znodes, and returns where to continue. Adds to
+    /// `found` the childless containers that had children, or never had any for longer than
+    /// `max_never_used` ms (0: those stay), and the childless TTL znodes that have expired. `now`
+    /// is wall-clock ms.
     pub(crate) fn scan_containers(
         &self,
         from: ContainerScan,

@@ -27,13 +27,9 @@ const SAMPLE: usize = 100_000;
 type Creations = IdMap<i64, i64>;
 
 impl DataTree {
-    /// Whether `later` can be a later state of this tree. Relies on the zxids and times of each
-    /// znode, and on pzxid, which records the last creation or deletion of a child.
-    pub fn descent_of(&self, later: &DataTree) -> Descent {
-        self.descent_given(later, 0)
-    }
-
-    /// As [`Self::descent_of`], given that this tree is committed at least up to `known`.
+    /// Whether `later` can be a later state of this tree, which is committed at least up to
+    /// `known`. Relies on the zxids and times of each znode, and on pzxid, which records the last
+    /// creation or deletion of a child.
     pub(crate) fn descent_given(&self, later: &DataTree, known: i64) -> Descent {
         let largest = self.node_count().max(later.node_count());
         let step = (largest / SAMPLE + 1).next_multiple_of(self.sample_step.unwrap_or(1)) as i64;
@@ -222,10 +218,10 @@ mod tests {
     #[test]
     fn a_later_state_is_a_descendant() {
         let old = tree(1..=20, 0);
-        assert_eq!(old.descent_of(&tree(1..=30, 0)), Descent::Possible);
-        assert_eq!(old.descent_of(&tree(5..=30, 0)), Descent::Possible, "some were deleted");
+        assert_eq!(old.descent_given(&tree(1..=30, 0), 0), Descent::Possible);
+        assert_eq!(old.descent_given(&tree(5..=30, 0), 0), Descent::Possible, "some were deleted");
         assert_eq!(
-            tree([], 0).descent_of(&old),
+            tree([], 0).descent_given(&old, 0),
             Descent::Possible,
             "any tree can follow an empty one"
         );
@@ -251,8 +247,8 @@ mod tests {
     #[test]
     fn one_zxid_for_two_transactions_is_divergence() {
         let old = tree(1..=20, 0);
-        assert_eq!(old.descent_of(&tree(20..=30, 7)), Descent::Impossible);
-        assert_eq!(tree([3], 0).descent_of(&tree([3], 7)), Descent::Impossible);
+        assert_eq!(old.descent_given(&tree(20..=30, 7), 0), Descent::Impossible);
+        assert_eq!(tree([3], 0).descent_given(&tree([3], 7), 0), Descent::Impossible);
     }
 
     #[test]
@@ -270,9 +266,13 @@ mod tests {
         let mut ours = written(0);
         ours.discard_data(usize::MAX);
         assert_eq!(ours.memory_bytes(), tree(1..=3, 0).memory_bytes());
-        assert_eq!(ours.descent_of(&written(0)), Descent::Possible);
-        assert_eq!(ours.descent_of(&written(7)), Descent::Impossible);
-        assert_eq!(ours.descent_of(&tree([1, 2, 3, 5], 0)), Descent::Impossible, "a lost update");
+        assert_eq!(ours.descent_given(&written(0), 0), Descent::Possible);
+        assert_eq!(ours.descent_given(&written(7), 0), Descent::Impossible);
+        assert_eq!(
+            ours.descent_given(&tree([1, 2, 3, 5], 0), 0),
+            Descent::Impossible,
+            "a lost update"
+        );
     }
 
     #[test]
@@ -282,20 +282,20 @@ mod tests {
         ours.discard_data(10_000);
         assert!(ours.memory_bytes() < 11_000);
         assert_eq!(ours.node_count(), znodes);
-        assert_eq!(ours.descent_of(&tree(1..=1_100, 0)), Descent::Possible);
-        assert_eq!(ours.descent_of(&tree(1..=1_100, 7)), Descent::Impossible);
+        assert_eq!(ours.descent_given(&tree(1..=1_100, 0), 0), Descent::Possible);
+        assert_eq!(ours.descent_given(&tree(1..=1_100, 7), 0), Descent::Impossible);
     }
 
     #[test]
     fn sharing_no_znode_is_no_proof() {
         let (odd, even) = ((1..60).step_by(2), (2..60).step_by(2));
-        assert_eq!(tree(odd, 0).descent_of(&tree(even, 0)), Descent::NothingLeft);
+        assert_eq!(tree(odd, 0).descent_given(&tree(even, 0), 0), Descent::NothingLeft);
     }
 
     #[test]
     fn one_missing_znode_proves_divergence() {
         let (ours, theirs) = (tree([1, 3], 0), tree([1, 2, 3, 4], 0));
-        assert_eq!(ours.descent_of(&theirs), Descent::Impossible, "/n2 was never deleted");
+        assert_eq!(ours.descent_given(&theirs, 0), Descent::Impossible, "/n2 was never deleted");
     }
 
     #[test]
@@ -311,7 +311,7 @@ mod tests {
             let txn = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 };
             apply(&mut theirs, created, 0, &Txn::Create(txn));
             create(&mut theirs, epoch_start(7) + 1, 0);
-            assert_eq!(ours.descent_of(&theirs), expected);
+            assert_eq!(ours.descent_given(&theirs, 0), expected);
         }
     }
 
@@ -326,7 +326,8 @@ mod tests {
             }
             tree
         };
-        let descent = |theirs: &[(i64, &str)]| updated(&[(3, "/n1")]).descent_of(&updated(theirs));
+        let descent =
+            |theirs: &[(i64, &str)]| updated(&[(3, "/n1")]).descent_given(&updated(theirs), 0);
         assert_eq!(descent(&[(3, "/n2"), (4, "/n2")]), Descent::Impossible);
         assert_eq!(descent(&[(3, "/n1"), (4, "/n2")]), Descent::Possible);
         assert_eq!(descent(&[(3, "/n1"), (4, "/n1")]), Descent::Possible);
@@ -381,14 +382,18 @@ mod tests {
         let mut ours = tree([1], 0);
         apply(&mut ours, 2, 0, &Txn::Delete("/n1".into()));
         create(&mut ours, 3, 0);
-        assert_eq!(ours.descent_of(&theirs), Descent::NothingLeft);
+        assert_eq!(ours.descent_given(&theirs, 0), Descent::NothingLeft);
     }
 
     #[test]
     fn reports_when_no_znode_survives() {
         let later = tree((1 << 32 | 1)..(1 << 32 | 5), 0);
-        assert_eq!(tree(1..=4, 0).descent_of(&later), Descent::NothingLeft);
-        assert_eq!(tree(1..=4, 0).descent_of(&tree([], 0)), Descent::NothingLeft);
-        assert_eq!(tree(1..=40, 0).descent_of(&later), Descent::NothingLeft, "a drained queue");
+        assert_eq!(tree(1..=4, 0).descent_given(&later, 0), Descent::NothingLeft);
+        assert_eq!(tree(1..=4, 0).descent_given(&tree([], 0), 0), Descent::NothingLeft);
+        assert_eq!(
+            tree(1..=40, 0).descent_given(&later, 0),
+            Descent::NothingLeft,
+            "a drained queue"
+        );
     }
 }

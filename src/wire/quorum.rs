@@ -4,11 +4,10 @@
 //! Knows bytes only. Java: `QuorumPacket`, `LearnerInfo`, `Leader` (the packet types),
 //! `LearnerHandler` and `Learner` (the payloads).
 
-use std::io::{self, Read};
 use std::sync::Arc;
 
 use super::authinfo;
-use super::jute::{self, DecodeError, Put, Reader, Record, Result};
+use super::jute::{Put, Reader, Record, Result};
 use super::proto::Id;
 use super::txn::TxnDigest;
 use crate::base::buffer_pool;
@@ -123,23 +122,6 @@ impl QuorumPacket {
     pub fn decode<R: Record>(&self) -> Result<R> {
         R::read(&mut Reader::new(self.payload()))
     }
-
-    /// Reads exactly one packet off a stream, so that what follows it stays there: give it a
-    /// buffered stream. `max_buffer` bounds every length inside (`jute.maxbuffer` plus extra).
-    /// A malformed packet is an error of kind `InvalidData`; the link cannot be used after it.
-    pub fn read_from(stream: &mut impl Read, max_buffer: usize) -> io::Result<Self> {
-        let kind = i32::from_be_bytes(read_array(stream)?);
-        let zxid = i64::from_be_bytes(read_array(stream)?);
-        let data = read_buffer(stream, max_buffer)?.map(Arc::from);
-        let authinfo = match read_length(stream, max_buffer)? {
-            None => None,
-            // No reservation by the announced count: it is the peer's word only.
-            Some(n) => {
-                Some((0..n).map(|_| read_id(stream, max_buffer)).collect::<io::Result<_>>()?)
-            }
-        };
-        Ok(Self { kind, zxid, data, authinfo })
-    }
 }
 
 impl Record for QuorumPacket {
@@ -166,41 +148,6 @@ impl Record for QuorumPacket {
         out.put_buffer(self.data.as_deref());
         self.authinfo.write(out);
     }
-}
-
-fn read_array<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    stream.read_exact(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn read_length(stream: &mut impl Read, max: usize) -> io::Result<Option<usize>> {
-    match i32::from_be_bytes(read_array(stream)?) {
-        -1 => Ok(None),
-        n if n < 0 || n as usize > max => {
-            Err(io::Error::new(io::ErrorKind::InvalidData, DecodeError::UnreasonableLength(n)))
-        }
-        n => Ok(Some(n as usize)),
-    }
-}
-
-fn read_buffer(stream: &mut impl Read, max: usize) -> io::Result<Option<Vec<u8>>> {
-    let Some(n) = read_length(stream, max)? else { return Ok(None) };
-    // Grows with what really arrives: a lying length costs its sender, not us.
-    let mut bytes = Vec::with_capacity(n.min(64 * 1024));
-    stream.take(n as u64).read_to_end(&mut bytes)?;
-    if bytes.len() < n {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(Some(bytes))
-}
-
-fn read_id(stream: &mut impl Read, max: usize) -> io::Result<Id> {
-    let mut text = || -> io::Result<String> {
-        let bytes = read_buffer(stream, max)?.unwrap_or_default();
-        Ok(jute::text(&bytes).into_owned())
-    };
-    Ok(Id::new(&text()?, &text()?))
 }
 
 /// Who a learner is: the data of FOLLOWERINFO and OBSERVERINFO. Servers before 3.5 leave out the
@@ -405,6 +352,8 @@ pub fn write_inform_and_activate(designated_leader: i64, txn: &[u8]) -> Vec<u8> 
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use super::*;
 
     fn read_stream(mut bytes: &[u8], max: usize) -> io::Result<(QuorumPacket, usize)> {
@@ -474,7 +423,7 @@ mod tests {
         let leader_info = b"\0\0\0\x11\0\0\0\x01\0\0\0\0\0\0\0\x04\0\x01\0\0\xff\xff\xff\xff";
         let packet = QuorumPacket::new(packet::LEADERINFO, 1 << 32, PROTOCOL_VERSION.to_be_bytes());
         assert_eq!(packet.to_bytes(), leader_info);
-        assert_eq!(read_stream(leader_info, 1000).unwrap(), (packet, 0));
+        assert_eq!(QuorumPacket::from_bytes(leader_info), Ok(packet));
 
         let snap = b"\0\0\0\x0f\0\0\0\x01\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff";
         assert_eq!(QuorumPacket::bare(packet::SNAP, 1 << 32).to_bytes(), snap);
@@ -484,7 +433,7 @@ mod tests {
         new_leader.extend_from_slice(b"\xff\xff\xff\xff");
         let packet = QuorumPacket::new(packet::NEWLEADER, 1 << 32, CONFIG.as_bytes());
         assert_eq!(packet.to_bytes(), new_leader);
-        assert_eq!(read_stream(&new_leader, 1000).unwrap(), (packet, 0));
+        assert_eq!(QuorumPacket::from_bytes(&new_leader), Ok(packet));
 
         let ping = b"\0\0\0\x05\0\0\0\x01\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff";
         assert_eq!(QuorumPacket::bare(packet::PING, 1 << 32).to_bytes(), ping);

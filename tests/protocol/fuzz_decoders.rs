@@ -11,9 +11,8 @@ use ironkeeper::config::{CompanionFiles, Draft, QuorumConfig, ServerSpec, proper
 use ironkeeper::pipeline::prep::creates_ephemeral;
 use ironkeeper::storage::compress::{GzipReader, SnappyReader};
 use ironkeeper::storage::mem_disk::MemDisk;
-use ironkeeper::storage::{
-    Layout, RecoveryOptions, SnapshotOptions, epoch, recover, snap_store, snapshot,
-};
+use ironkeeper::storage::recovery::replay;
+use ironkeeper::storage::{Layout, RecoveryOptions, SnapshotOptions, epoch, snap_store, snapshot};
 use ironkeeper::tree::{StatsTrack, TreeOptions};
 use ironkeeper::wire::election::{Handshake, Notification, read_frame};
 use ironkeeper::wire::proto::*;
@@ -127,8 +126,7 @@ fn quorum_packets() {
         ])
         .collect();
     fuzz("quorum packets", &seeds, |bytes| {
-        let _ = QuorumPacket::from_bytes(bytes);
-        if let Ok(packet) = QuorumPacket::read_from(&mut &bytes[..], MAX_RECORD) {
+        if let Ok(packet) = QuorumPacket::read(&mut Reader::new(bytes)) {
             let _ = packet.decode::<LearnerInfo>();
             let _ = packet.decode::<Revalidated>();
             let _ = ForwardedRequest::read(packet.payload());
@@ -170,8 +168,7 @@ fn snapshots() {
     fuzz("snapshots", &files("disk/plain", "snapshot."), |bytes| {
         let _ = snapshot::read_file(bytes, 7, TreeOptions::default());
         // The stream that a leader sends: no file header.
-        let _ =
-            snapshot::read_stream(bytes.get(16..).unwrap_or_default(), 7, TreeOptions::default());
+        let _ = snapshot::receive(bytes.get(16..).unwrap_or_default(), 7, TreeOptions::default());
     });
 }
 
@@ -198,7 +195,7 @@ fn start_from_log(log: &[u8]) {
     let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
     disk.poke(&layout.log_dir().join("log.1"), 0, log);
     let options = RecoveryOptions { trust_empty: true, ..RecoveryOptions::default() };
-    let Ok(recovered) = recover(&disk, &layout, &options, &|| 0) else { return };
+    let Ok(recovered) = replay(&disk, &layout, &options) else { return };
     let tree = recovered.tree;
     let saved =
         snap_store::save(&disk, &layout.snap_dir(), &tree.freeze(), SnapshotOptions::default());

@@ -332,7 +332,7 @@ impl World {
                     events.push(LinkEvent::Packets(std::mem::take(&mut batch)));
                     events.push(LinkEvent::Progress);
                     let options = self.servers[to.s].tree_options();
-                    let tree = snapshot::read_stream(&bytes[..], zxid, options);
+                    let tree = snapshot::receive(&bytes, zxid, options);
                     let tree = Box::new(tree.expect("a snapshot as it was sent"));
                     events.push(LinkEvent::Snapshot { zxid, tree });
                 }

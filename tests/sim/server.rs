@@ -331,9 +331,8 @@ impl Server {
     /// The tree that it would start with after a power cut.
     pub fn tree_on_disk(&self) -> DataTree {
         self.disk.crash(Unsynced::Lost);
-        boot::recover(&self.storage, true)
+        boot::load_member(&self.storage)
             .unwrap_or_else(|e| panic!("server {} could not start again: {e}", self.id))
-            .0
     }
 
     /// Starts a replica on a copy of the disk, and returns the latest configuration version that it

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use ironkeeper::storage::mem_disk::MemDisk;
-use ironkeeper::storage::snap_store::{self, load_newest};
+use ironkeeper::storage::recovery::replay;
+use ironkeeper::storage::snap_store;
 use ironkeeper::storage::{
     Compression, Disk, Layout, LogOptions, RealDisk, Recovered, RecoveryOptions, SnapshotOptions,
-    StorageError, TxnLog, epoch, recover,
+    StorageError, TxnLog, epoch,
 };
 use ironkeeper::tree::{DataTree, NodeId, OwnerRules, TreeOptions};
 
@@ -61,7 +62,7 @@ pub fn tree_options() -> TreeOptions {
 
 fn recovered(dir: &Dir) -> Result<Recovered, StorageError> {
     let options = RecoveryOptions { tree: tree_options(), ..RecoveryOptions::default() };
-    recover(&RealDisk, &dir.layout(), &options, &|| 0)
+    replay(&RealDisk, &dir.layout(), &options)
 }
 
 /// A tree as tests/interop/tree.py prints it.
@@ -172,9 +173,9 @@ fn our_snapshots_come_back_whole() {
             let saved = snap_store::save(&RealDisk, &dir.0, &tree.freeze(), options).unwrap();
             assert_eq!((saved.zxid, fs::metadata(&saved.path).unwrap().len()), (0x121, saved.size));
             assert_eq!(fs::read_dir(&dir.0).unwrap().count(), 1, "no temporary file stays");
-            let again = load_newest(&RealDisk, &dir.0, &dir.0, tree_options()).unwrap();
-            let (file, again) = again.unwrap();
-            assert_eq!(file, saved);
+            let [file] = &snap_store::snapshots(&RealDisk, &dir.0).unwrap()[..] else { panic!() };
+            let again = snap_store::load(&RealDisk, file, tree_options()).unwrap();
+            assert_eq!(*file, saved);
             assert_eq!(dump(&again), dump(&tree));
             assert_eq!((again.digest(), again.last_zxid()), (tree.digest(), 0x121));
             assert_eq!((again.digest_mismatches(), again.sessions()), (0, tree.sessions()));
@@ -239,7 +240,7 @@ fn digests_can_be_switched_on_and_off() {
             let dir = Dir::golden(name);
             let tree = TreeOptions { digest_enabled, ..tree_options() };
             let options = RecoveryOptions { tree, ..RecoveryOptions::default() };
-            let got = recover(&RealDisk, &dir.layout(), &options, &|| 0).unwrap();
+            let got = replay(&RealDisk, &dir.layout(), &options).unwrap();
             assert_eq!(got.snapshot.unwrap().zxid, 0x11d, "{name} {digest_enabled}");
             assert_same(&dump(&got.tree), &expected(name), name);
             assert_eq!(got.stats.digest_mismatches, 0, "{name} {digest_enabled}");

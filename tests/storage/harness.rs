@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ironkeeper::storage::mem_disk::MemDisk;
+use ironkeeper::storage::recovery::replay;
 use ironkeeper::storage::{
     Layout, LogCommand, LogEvent, LogOptions, LogWorker, Recovered, RecoveryOptions, Result,
-    SnapshotOptions, recover,
+    SnapshotOptions,
 };
 use ironkeeper::tree::{DataTree, TreeOptions};
 use ironkeeper::wire::txn::{CreateSessionTxn, CreateTxn, SetDataTxn};
@@ -23,7 +24,7 @@ pub fn layout(data: &str, log: &str) -> Layout {
 }
 
 pub fn recover_from(disk: &MemDisk, layout: &Layout) -> Result<Recovered> {
-    recover(disk, layout, &RecoveryOptions::default(), &|| 0)
+    replay(disk, layout, &RecoveryOptions::default())
 }
 
 pub fn log_worker(disk: &MemDisk, layout: &Layout, last_zxid: i64) -> LogWorker {

@@ -753,7 +753,7 @@ impl Ensemble {
                 LinkEvent::Packets(packets)
             }
             Message::Snapshot { zxid, bytes } => {
-                let tree = snapshot::read_stream(&bytes[..], zxid, TreeOptions::default());
+                let tree = snapshot::receive(&bytes, zxid, TreeOptions::default());
                 LinkEvent::Snapshot { zxid, tree: Box::new(tree.expect("a snapshot")) }
             }
             Message::Closed => {

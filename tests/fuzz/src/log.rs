@@ -2,7 +2,8 @@
 //! log loads, a second recovery and a snapshot must both yield the same tree.
 
 use ironkeeper::storage::mem_disk::MemDisk;
-use ironkeeper::storage::{Layout, RecoveryOptions, SnapshotOptions, recover, snap_store};
+use ironkeeper::storage::recovery::replay;
+use ironkeeper::storage::{Layout, RecoveryOptions, SnapshotOptions, snap_store};
 use ironkeeper::tree::DataTree;
 use ironkeeper::wire::{Reader, Record, TxnRecord};
 
@@ -46,8 +47,8 @@ fn check_recovery(log: &[u8]) {
     let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
     disk.poke(&layout.log_dir().join("log.1"), 0, log);
     let options = RecoveryOptions { trust_empty: true, ..RecoveryOptions::default() };
-    let Ok(first) = recover(&disk, &layout, &options, &|| 0) else { return };
-    let second = recover(&disk, &layout, &options, &|| 0).expect("second recovery");
+    let Ok(first) = replay(&disk, &layout, &options) else { return };
+    let second = replay(&disk, &layout, &options).expect("second recovery");
     assert_same(&first.tree, &second.tree);
     let tree = &first.tree;
     let saved =

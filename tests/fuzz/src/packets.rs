@@ -44,7 +44,7 @@ pub fn run(input: &[u8]) {
 }
 
 fn check_codec(bytes: &[u8]) {
-    if let Ok(packet) = QuorumPacket::read_from(&mut &bytes[..], bytes.len()) {
+    if let Ok(packet) = QuorumPacket::read(&mut Reader::new(bytes)) {
         assert_eq!(QuorumPacket::from_bytes(&packet.to_bytes()), Ok(packet.clone()));
         let _ = ForwardedRequest::read(packet.payload());
         let _ = read_touches(packet.payload());
