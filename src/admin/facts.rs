@@ -62,7 +62,7 @@ impl AdminContext {
 
     /// Whether the server keeps its role, but rejects new clients for lack of a quorum.
     pub(super) fn is_cut_off(&self) -> bool {
-        self.config.distributed && self.status.query(Replica::is_cut_off) == Some(true)
+        self.config.distributed && self.status.query(Replica::is_partitioned) == Some(true)
     }
 
     pub fn history(&self) -> MutexGuard<'_, History> {

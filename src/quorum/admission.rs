@@ -165,7 +165,9 @@ impl Identity {
         match committed(self).zip(committed(peer)) {
             Some((own, theirs)) if own.id == theirs.id => false,
             Some((own, theirs)) => !self.continues(own, peer) && !peer.continues(theirs, self),
-            None => self.endangers(peer) || peer.endangers(self),
+            None => {
+                self.is_copy_that_could_win_over(peer) || peer.is_copy_that_could_win_over(self)
+            }
         }
     }
 
@@ -195,7 +197,7 @@ impl Identity {
     }
 
     /// Whether it is a copy without an ID that could win an election in the peer's ensemble.
-    fn endangers(&self, peer: &Self) -> bool {
+    fn is_copy_that_could_win_over(&self, peer: &Self) -> bool {
         let could_win = |it: Ensemble| it.is_committed && self.current_epoch >= it.epoch;
         self.is_copy && self.ensemble.is_none() && peer.unmoved().is_some_and(could_win)
     }

@@ -27,8 +27,8 @@ mod standing;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::joining::Holder;
-use super::stored_membership::lowest_version_to_vote;
+pub(crate) use self::joining::PeerWithData;
+use super::stored_membership::outdated_below;
 use super::verifier::{JointVerifier, QuorumVerifier};
 use crate::config::QuorumConfig;
 use crate::storage::MemberState;
@@ -60,14 +60,14 @@ pub(crate) struct Recovery {
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
     /// These outlast connections: a holder that rejects this server closes each one.
-    holders: BTreeMap<i64, Holder>,
+    peers_with_data: BTreeMap<i64, PeerWithData>,
     /// The highest zxid that a follower without this server's line has logged. It may be committed
     /// by a quorum that a new one does not intersect.
     followed_to: i64,
     /// When this process first reached a holder, monotonic ms.
     first_reached_at: Option<i64>,
-    /// See [`lowest_version_to_vote`]. It applies until this member serves.
-    lowest_version: i64,
+    /// See [`outdated_below`]. It applies until this member serves.
+    outdated_below: i64,
     /// Its membership is earlier than that.
     is_outdated: bool,
     /// When the last review began, monotonic ms.
@@ -84,10 +84,10 @@ impl Recovery {
             state,
             saved: Some(saved),
             peers: BTreeMap::new(),
-            holders: BTreeMap::new(),
+            peers_with_data: BTreeMap::new(),
             followed_to: 0,
             first_reached_at: None,
-            lowest_version: 0,
+            outdated_below: 0,
             is_outdated: false,
             reviewed_at: 0,
             reconfig_zxid: -1,
@@ -133,13 +133,14 @@ impl Recovery {
     /// Marks a new disk as replaced if a peer expects data on it, or if it is a voter and another
     /// one has data. Returns that peer.
     pub fn detect_replacement(&mut self, verifier: &JointVerifier) -> Option<i64> {
-        let witness = self.reports().find(|(_, report)| report.expects_data).map(|(sid, _)| sid);
-        self.state.is_joining &= witness.is_none();
-        let holder = self.holders_among(verifier).map(|(sid, _)| sid).next();
-        let peer = witness.or(holder.filter(|_| verifier.is_voter(self.my_id)));
+        let expects_data =
+            self.reports().find(|(_, report)| report.expects_data).map(|(sid, _)| sid);
+        self.state.no_data_expected &= expects_data.is_none();
+        let with_data = self.voters_with_data(verifier).map(|(sid, _)| sid).next();
+        let peer = expects_data.or(with_data.filter(|_| verifier.is_voter(self.my_id)));
         peer.filter(|_| self.is(Condition::New))?;
         self.state.condition = Condition::Replaced;
-        self.state.is_joining = witness.is_none();
+        self.state.no_data_expected = expects_data.is_none();
         peer
     }
 
@@ -155,7 +156,7 @@ impl Recovery {
             self.is(Condition::Replaced) && verifier.voters().into_iter().all(is_empty);
         if starts_over {
             self.state.condition = Condition::New;
-            self.state.is_joining = false;
+            self.state.no_data_expected = false;
         }
         starts_over
     }
@@ -173,7 +174,7 @@ impl Recovery {
         if self.is_joining() {
             // The leader may not be established, so the other new voters may still be empty.
             self.state.condition = Condition::Intact;
-            self.state.is_joining = false;
+            self.state.no_data_expected = false;
         } else {
             self.remember(config);
         }
@@ -185,12 +186,12 @@ impl Recovery {
         self.remember(config);
         // Only when it matters, so that an ordinary election does not wait for this file.
         let supersedes_reconfig = self.reconfig_zxid > config.version;
-        let is_outdated = self.state.config_epoch <= epoch_of(self.reconfig_zxid);
-        if is_outdated && (supersedes_reconfig || !self.is_saved()) {
+        let is_epoch_too_early = self.state.config_epoch <= epoch_of(self.reconfig_zxid);
+        if is_epoch_too_early && (supersedes_reconfig || !self.is_saved()) {
             self.state.config_epoch = epoch;
         }
         self.peers.clear();
-        self.holders.clear();
+        self.peers_with_data.clear();
     }
 
     /// Expects no data of the other voters. This member itself stays on record.
@@ -199,7 +200,7 @@ impl Recovery {
     }
 
     fn remember(&mut self, config: &QuorumConfig) {
-        (self.lowest_version, self.is_outdated) = (0, false);
+        (self.outdated_below, self.is_outdated) = (0, false);
         self.state.history.add(config);
         self.state = MemberState {
             voters: config.participants().map(|server| server.id).collect(),
@@ -237,9 +238,9 @@ impl Recovery {
         self.may_have_logged_reconfig(last_seen.version);
         // Server lines without a version say nothing about what the ensemble has agreed on.
         let has_version = committed.version != 0;
-        self.is_outdated = has_version && last_seen.version < self.lowest_version;
+        self.is_outdated = has_version && last_seen.version < self.outdated_below;
         // The next start must find the later membership again.
-        if committed.version < self.lowest_version {
+        if committed.version < self.outdated_below {
             return;
         }
         if has_version {
@@ -252,8 +253,8 @@ impl Recovery {
 
     /// Call if this member starts with these server lines, and takes no membership from its data.
     pub fn starts_without_stored_membership(&mut self, lines: &QuorumConfig, tree: &DataTree) {
-        self.lowest_version = lowest_version_to_vote(self.my_id, lines, &self.state, tree);
-        self.is_outdated = (1..self.lowest_version).contains(&lines.version);
+        self.outdated_below = outdated_below(self.my_id, lines, &self.state, tree);
+        self.is_outdated = (1..self.outdated_below).contains(&lines.version);
     }
 
     /// Records the static configuration that this server starts with.
@@ -330,7 +331,7 @@ impl Recovery {
             expects_data: self.expects_data_of(to, verifier),
             waives: self.waives(verifier),
             epoch_floor: self.state.epoch_floor,
-            ..self.eligibility(verifier)
+            ..self.own_report(verifier)
         }
     }
 
@@ -378,7 +379,7 @@ impl Recovery {
 
     /// Whether this member or a reachable voter is recovering, or has an outdated membership.
     pub fn involves_recovery(&self) -> bool {
-        let abstains = |it: DataReport| it.condition.is_recovering() || it.later_membership != 0;
+        let abstains = |it: DataReport| it.condition.is_recovering() || it.outdated_below != 0;
         self.is_recovering() || self.is_outdated || self.reports().any(|(_, it)| abstains(it))
     }
 

@@ -108,10 +108,10 @@ pub(crate) fn choose(
     let is_reconfiguration = counter_of(version) != 0;
     let is_listed = |config: &QuorumConfig| config.servers.contains_key(&files.my_id);
     let is_observer = files.committed.role_of(files.my_id) == PeerRole::Observer;
-    let is_joining = is_observer && !is_listed(&last);
+    let is_joiner = is_observer && !is_listed(&last);
     // Until this server's removal is committed, the previous membership may need its vote.
     let may_be_needed = !is_committed && previous.iter().any(is_listed);
-    if !is_reconfiguration || is_joining && !may_be_needed {
+    if !is_reconfiguration || is_joiner && !may_be_needed {
         return Ok(Choice::Configured);
     }
     let is_earlier_state = if state.has_had(files.committed) {
@@ -131,7 +131,7 @@ pub(crate) fn choose(
     let own = files.committed.servers.get(&files.my_id);
     let is_being_added = is_observer && !is_committed && own.is_some_and(|own| lists(&last, own));
     if !is_earlier_state && !is_being_added {
-        return Ok(if is_joining { Choice::Configured } else { Choice::Edited(version) });
+        return Ok(if is_joiner { Choice::Configured } else { Choice::Edited(version) });
     }
     if may_be_superseded && !has_same_quorums(&last, files.committed) {
         return Ok(Choice::Stored(StoredMembership { committed: None, pending: Some(last) }));
@@ -169,7 +169,7 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
 ///
 /// Returns 0, which outdates none, if the data has no later membership. So it does if this server
 /// is a voter in both, since the lines are then the operator's edit, as in a failback.
-pub(crate) fn lowest_version_to_vote(
+pub(crate) fn outdated_below(
     my_id: i64,
     lines: &QuorumConfig,
     state: &MemberState,
@@ -193,9 +193,9 @@ pub(crate) fn is_foreign(
     from: i64,
     theirs: &QuorumConfig,
 ) -> bool {
-    let is_joining = theirs.version == 0 && !own.committed.servers.contains_key(&from);
+    let is_joiner = theirs.version == 0 && !own.committed.servers.contains_key(&from);
     own.is_initial
-        && !is_joining
+        && !is_joiner
         && !shares_server(own.committed, theirs)
         && (has_data || has_other_host(own, theirs))
 }

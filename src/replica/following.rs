@@ -235,7 +235,7 @@ impl Replica {
             // An observer that is about to become a voter: its ACK of NEWLEADER would count towards
             // a quorum, so its history must be durable.
             LearnerOutput::SetCurrentEpoch(_) if self.log.has_unlogged() && is_promoted() => {
-                following.doubts_memory = true;
+                following.needs_reload = true;
                 self.step_down("an observer that becomes a voter needs a log", out);
             }
             LearnerOutput::SetCurrentEpoch(epoch) => self.join_epoch(epoch, cx, out),
@@ -305,7 +305,7 @@ impl Replica {
     /// acknowledged.
     fn join_epoch(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
         if self.activate_synced(epoch, cx, out) {
-            self.keep_adopted(out);
+            self.save_adopted(out);
             EpochTracker::write_current(epoch, &mut self.log, out);
         }
     }
@@ -491,8 +491,8 @@ impl Replica {
         // The configuration znode may be older than the committed configuration, which can arrive
         // without its transaction.
         self.show_config(cx);
-        if !self.membership.is_kept() {
-            self.keep_committed(out);
+        if !self.membership.is_saved() {
+            self.save_committed(out);
         }
         let following = self.role.following();
         let took = cx.now.mono - following.started;
@@ -511,7 +511,7 @@ impl Replica {
             self.start_observer_master(epoch, cx, out);
             "follower"
         };
-        self.tell_election(epoch, cx, out);
+        self.on_epoch_established(epoch, cx, out);
         self.report_role(mode, "broadcast", out);
         self.serve_clients(epoch, epoch_before, out);
     }

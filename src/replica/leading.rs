@@ -206,7 +206,7 @@ impl Replica {
             }
             LeaderOutput::SetCurrentEpoch(epoch) => {
                 self.begin_choosing_id(epoch, out);
-                self.keep_adopted(out);
+                self.save_adopted(out);
                 EpochTracker::write_current(epoch, &mut self.log, out);
                 self.report_role("", "synchronization", out);
             }
@@ -217,7 +217,7 @@ impl Replica {
             LeaderOutput::Established { epoch } => self.established(epoch, cx, out),
             LeaderOutput::Commit { zxid } => self.commit_upto(zxid, cx.now, out),
             LeaderOutput::LastSeenConfig(config) => self.see_config(config, cx, out),
-            LeaderOutput::KeepConfig(config) => self.keep_in_force(&config, out),
+            LeaderOutput::KeepConfig(config) => self.save_as_committed(&config, out),
             LeaderOutput::Activate { config, designated_leader } => {
                 self.lead_under(config, designated_leader, cx, out);
             }
@@ -283,7 +283,7 @@ impl Replica {
             self.decide(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
         }
         self.advance_id(out);
-        self.tell_election(epoch, cx, out);
+        self.on_epoch_established(epoch, cx, out);
         self.report_role("leader", "broadcast", out);
         if self.settings.leader_serves {
             self.serve_clients(epoch, Some(epoch_before), out);

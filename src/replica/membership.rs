@@ -16,7 +16,7 @@ pub(super) struct Membership {
     /// The last proposed configuration, or the committed one if none is pending.
     pub last_seen: Arc<QuorumConfig>,
     /// The version that is saved as the committed one, or queued to be.
-    pub kept: i64,
+    pub saved_version: i64,
     /// The leader that a reconfiguration or a transfer appointed, until this server takes its role.
     pub appointed: Option<i64>,
     /// What the oracle said last.
@@ -37,7 +37,7 @@ impl Membership {
         let last_seen = settings.last_seen.as_ref().filter(is_later).unwrap_or(&committed);
         Self {
             last_seen: Arc::clone(last_seen),
-            kept: committed.version,
+            saved_version: committed.version,
             committed,
             appointed: None,
             oracle: None,
@@ -52,8 +52,8 @@ impl Membership {
     }
 
     /// Whether the committed configuration is saved, or queued to be.
-    pub fn is_kept(&self) -> bool {
-        self.kept >= self.committed.version
+    pub fn is_saved(&self) -> bool {
+        self.saved_version >= self.committed.version
     }
 
     pub fn configs(&self) -> Configs {

@@ -238,7 +238,7 @@ impl Replica {
                 // gets none before it has served, since a membership records where the data
                 // belongs.
                 if cx.db.tree.config().is_none_or(str::is_empty) {
-                    self.snapshots.mark_outdated();
+                    self.snapshots.mark_without_membership();
                 }
                 self.adopt_stored_membership(cx, out);
                 self.start_identity(&cx.db.tree);

@@ -48,8 +48,8 @@ impl MasterChoice {
         let is_promoted = membership.is_proposed_voter(settings.my_id);
         let settings = settings.observers;
         let port = settings.master_port.filter(|_| observer && !is_promoted);
-        let waits = observer && (port.is_none() || self.begins_again());
-        let delay = if waits { some_of(settings.reconnect_delay_ms, random) } else { 0 };
+        let waits = observer && (port.is_none() || self.has_failed_round());
+        let delay = if waits { random_delay(settings.reconnect_delay_ms, random) } else { 0 };
         if let Some(port) = port {
             let voters = membership.committed().participants().map(|spec| spec.id);
             let followers: Vec<i64> = voters.filter(|sid| *sid != leader).collect();
@@ -87,7 +87,7 @@ impl MasterChoice {
     }
 
     /// Whether a round has failed, and the next attempt begins another.
-    fn begins_again(&self) -> bool {
+    fn has_failed_round(&self) -> bool {
         self.untried.is_empty() && self.rounds > 0
     }
 
@@ -107,7 +107,7 @@ fn shuffle(list: &mut [i64], mut random: u64) {
 }
 
 /// A random delay below `most_ms`.
-pub(super) fn some_of(most_ms: i64, random: u64) -> i64 {
+pub(super) fn random_delay(most_ms: i64, random: u64) -> i64 {
     if most_ms > 0 { (random % most_ms as u64) as i64 } else { 0 }
 }
 
@@ -120,7 +120,7 @@ mod tests {
         let mut choice = MasterChoice::default();
         let mut orders = std::collections::BTreeSet::new();
         for random in 0..300 {
-            assert_eq!(choice.begins_again(), random > 0, "a delay behind each round in vain");
+            assert_eq!(choice.has_failed_round(), random > 0, "a delay behind each round in vain");
             let mut order = [0; 3].map(|_| choice.next(&[1, 2, 3], random).unwrap());
             orders.insert(order);
             order.sort_unstable();
@@ -138,7 +138,7 @@ mod tests {
         for random in 0..100 {
             choice.next(&[1, 2, 3], random);
             choice.found(2);
-            assert!(!choice.begins_again());
+            assert!(!choice.has_failed_round());
             let order = [0; 3].map(|_| choice.next(&[1, 2, 3], random).unwrap());
             assert_eq!(order[2], 2);
         }
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn delays_stay_below_their_limit() {
-        assert!((0..1_000).all(|random| (0..200).contains(&some_of(200, random))));
-        assert_eq!((some_of(0, 7), some_of(-1, 7)), (0, 0));
+        assert!((0..1_000).all(|random| (0..200).contains(&random_delay(200, random))));
+        assert_eq!((random_delay(0, 7), random_delay(-1, 7)), (0, 0));
     }
 }

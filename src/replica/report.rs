@@ -75,11 +75,6 @@ impl Replica {
         }
     }
 
-    /// Whether this server keeps its role, but rejects new clients for lack of a quorum.
-    pub(crate) fn is_cut_off(&self, cx: Cx<'_>) -> bool {
-        self.is_partitioned(cx)
-    }
-
     /// If a leader has accepted this server, which does not serve yet: their link, and for how many
     /// milliseconds the sync has waited for bytes on it.
     pub(crate) fn sync_report(&self, cx: Cx<'_>) -> Option<(LinkId, i64)> {

@@ -73,10 +73,10 @@ pub(crate) struct DataReport {
     /// The next epoch must be greater than this.
     pub epoch_floor: i64,
     /// The sender is recovering, but supports a candidate that has data.
-    pub is_joining: bool,
+    pub may_vote_while_joining: bool,
     /// The version of a membership in the sender's data that is later than the one in its vote, so
     /// that it abstains; otherwise 0.
-    pub later_membership: i64,
+    pub outdated_below: i64,
     /// No quorum has connected to the leader in the vote yet, as far as the sender knows. `None`
     /// from releases up to 0.7.0.
     pub awaits_quorum: Option<bool>,
@@ -84,13 +84,20 @@ pub(crate) struct DataReport {
 
 impl DataReport {
     pub fn attach_to(self, notification: &mut Notification) {
-        let Self { zxid, expects_data, waives, epoch_floor, is_joining, later_membership, .. } =
-            self;
+        let Self {
+            zxid,
+            expects_data,
+            waives,
+            epoch_floor,
+            may_vote_while_joining,
+            outdated_below,
+            ..
+        } = self;
         let condition = self.condition.name();
         let awaits_quorum = self.awaits_quorum.map(|it| format!(" {it}")).unwrap_or_default();
         let line = format!(
-            "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} {is_joining} \
-             {later_membership}{awaits_quorum}"
+            "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} \
+             {may_vote_while_joining} {outdated_below}{awaits_quorum}"
         );
         attach(notification, &line);
     }
@@ -106,8 +113,8 @@ impl DataReport {
             waives: fields.next()?.parse().ok()?,
             epoch_floor: fields.next()?.parse().ok()?,
             // Releases up to 0.6.0 send neither.
-            is_joining: fields.next() == Some("true"),
-            later_membership: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
+            may_vote_while_joining: fields.next() == Some("true"),
+            outdated_below: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
             // Release 0.7.0 may send checksums here, and ignores any other text.
             awaits_quorum: fields.next().and_then(|it| it.parse().ok()),
         })
@@ -155,10 +162,10 @@ impl fmt::Display for DataReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use Condition::{Damaged, Intact, LossAccepted, New, Replaced, Survivor};
         match (self.condition, self.zxid) {
-            _ if self.later_membership != 0 => write!(
+            _ if self.outdated_below != 0 => write!(
                 f,
                 "does not vote under this outdated membership, since its data has version {:#x}",
-                self.later_membership
+                self.outdated_below
             ),
             (Intact, zxid) => write!(f, "is intact up to zxid {zxid:#x}"),
             (New | Replaced, ..=0) => write!(f, "has an empty disk"),
@@ -217,7 +224,10 @@ mod tests {
         let earlier = read("\n#data replaced 0 false false 0");
         assert_eq!(earlier, DataReport { condition: Condition::Replaced, ..DataReport::default() });
         let current = read("\n#data replaced 0 false false 0 true 9");
-        assert_eq!(current, DataReport { is_joining: true, later_membership: 9, ..earlier });
+        assert_eq!(
+            current,
+            DataReport { may_vote_while_joining: true, outdated_below: 9, ..earlier }
+        );
     }
 
     #[test]

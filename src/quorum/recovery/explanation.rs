@@ -32,10 +32,10 @@ impl Recovery {
         {
             return None;
         }
-        let describe = |sid| match (self.holders.get(&sid), report(sid)) {
-            (Some(holder), _) if !holder.counts_us => format!(
+        let describe = |sid| match (self.peers_with_data.get(&sid), report(sid)) {
+            (Some(peer), _) if !peer.lists_us => format!(
                 "server {sid} has the data of ensemble {}, but no line for this server",
-                holder.id
+                peer.id
             ),
             (_, Some(Some(report))) => format!("server {sid} {report}"),
             (_, Some(None)) => format!("server {sid} does not report its data"),
@@ -47,7 +47,7 @@ impl Recovery {
     pub(super) fn explain_wait(&self, voters: &str, verifier: &JointVerifier) -> String {
         let remedy = if self.reports().any(|(_, it)| it.condition == Condition::Survivor) {
             "Do not recover a second server"
-        } else if self.holders_among(verifier).any(|(_, it)| !it.counts_us) {
+        } else if self.voters_with_data(verifier).any(|(_, it)| !it.lists_us) {
             CORRECT_LINES
         } else {
             RECOVER

@@ -14,10 +14,10 @@ pub(super) const ANSWER_MS: i64 = 3_000;
 
 /// A listed server that has a committed ensemble ID, as an empty server sees it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Holder {
+pub(crate) struct PeerWithData {
     pub id: EnsembleId,
     /// Its server lines have this server, at this address.
-    pub counts_us: bool,
+    pub lists_us: bool,
     /// A quorum has connected to its leader, or it has only sent a notice. Until then, a candidate
     /// may need this server's vote.
     pub may_have_leader: bool,
@@ -29,35 +29,38 @@ pub(crate) struct Holder {
 
 impl Recovery {
     /// Records whether the server at the listed address of `sid` has an ensemble's data.
-    pub fn reached(&mut self, sid: i64, holder: Option<Holder>) {
-        self.holders.remove(&sid);
-        if let Some(holder) = holder {
-            self.first_reached_at.get_or_insert(holder.heard_at);
-            if !holder.counts_us {
-                self.followed_to = self.followed_to.max(holder.followed_to);
+    pub fn reached(&mut self, sid: i64, peer: Option<PeerWithData>) {
+        self.peers_with_data.remove(&sid);
+        if let Some(peer) = peer {
+            self.first_reached_at.get_or_insert(peer.heard_at);
+            if !peer.lists_us {
+                self.followed_to = self.followed_to.max(peer.followed_to);
             }
-            self.holders.insert(sid, holder);
+            self.peers_with_data.insert(sid, peer);
         }
     }
 
     /// The holders that lack this server's line. They speak only when they are asked.
-    pub fn holders_to_ask(&self) -> Vec<i64> {
-        self.holders.iter().filter(|(_, it)| !it.counts_us).map(|(sid, _)| *sid).collect()
+    pub fn peers_to_ask(&self) -> Vec<i64> {
+        self.peers_with_data.iter().filter(|(_, it)| !it.lists_us).map(|(sid, _)| *sid).collect()
     }
 
     pub(super) fn lacks_our_line(&self, sid: i64) -> bool {
-        self.holders.get(&sid).is_some_and(|holder| !holder.counts_us)
+        self.peers_with_data.get(&sid).is_some_and(|peer| !peer.lists_us)
     }
 
-    pub(super) fn holders_among(
+    pub(super) fn voters_with_data(
         &self,
         verifier: &JointVerifier,
-    ) -> impl Iterator<Item = (i64, Holder)> {
-        self.holders.iter().map(|(sid, it)| (*sid, *it)).filter(|(sid, _)| verifier.is_voter(*sid))
+    ) -> impl Iterator<Item = (i64, PeerWithData)> {
+        self.peers_with_data
+            .iter()
+            .map(|(sid, it)| (*sid, *it))
+            .filter(|(sid, _)| verifier.is_voter(*sid))
     }
 
     pub(super) fn is_joining(&self) -> bool {
-        self.is(Condition::Replaced) && self.state.is_joining
+        self.is(Condition::Replaced) && self.state.no_data_expected
     }
 
     /// It would help to elect a second leader while a voter still has one under other server lines.
@@ -70,10 +73,8 @@ impl Recovery {
             None => peer.candidate_zxid.is_some_and(|zxid| zxid >= self.followed_to),
         };
         let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
-        let may_serve_apart = |sid: i64| match self.holders.get(&sid) {
-            Some(holder) => {
-                !holder.counts_us && holder.may_have_leader && is_recent(holder.heard_at)
-            }
+        let may_serve_apart = |sid: i64| match self.peers_with_data.get(&sid) {
+            Some(peer) => !peer.lists_us && peer.may_have_leader && is_recent(peer.heard_at),
             None if sid == self.my_id || self.peers.contains_key(&sid) => false,
             // It may be further away than the others.
             None => self.first_reached_at.is_some_and(is_recent),

@@ -28,22 +28,22 @@ pub(super) enum Standing {
     /// It is empty, but not known to have forgotten anything: see [`super::joining`].
     Joining,
     /// It may have lost writes that it has acknowledged, or is joining and has to wait.
-    Recovering,
+    Waiting,
 }
 
 impl Standing {
     pub fn of(report: &DataReport, waiver: Option<Waiver>) -> Self {
         // A voter that is in every quorum of this membership need not be in those of the later one.
-        if report.later_membership != 0 && waiver != Some(Waiver::LossAccepted) {
+        if report.outdated_below != 0 && waiver != Some(Waiver::LossAccepted) {
             Self::Outdated
         } else if !report.condition.is_recovering() {
             Self::Eligible
         } else if waiver.is_some() {
             Self::Waived
-        } else if report.is_joining {
+        } else if report.may_vote_while_joining {
             Self::Joining
         } else {
-            Self::Recovering
+            Self::Waiting
         }
     }
 
@@ -51,7 +51,7 @@ impl Standing {
         match self {
             Self::Eligible => None,
             Self::Waived | Self::Joining => Some(Abstention::AsCandidate),
-            Self::Outdated | Self::Recovering => Some(Abstention::Total),
+            Self::Outdated | Self::Waiting => Some(Abstention::Total),
         }
     }
 
@@ -60,7 +60,7 @@ impl Standing {
         match self {
             Self::Outdated => "this server's membership is outdated",
             Self::Eligible => "this server may vote again",
-            Self::Waived | Self::Joining | Self::Recovering => "this server is recovering",
+            Self::Waived | Self::Joining | Self::Waiting => "this server is recovering",
         }
     }
 
@@ -72,7 +72,7 @@ impl Standing {
 
 impl Recovery {
     fn standing(&self, verifier: &JointVerifier) -> Standing {
-        Standing::of(&self.eligibility(verifier), self.waiver(verifier))
+        Standing::of(&self.own_report(verifier), self.waiver(verifier))
     }
 
     pub fn describe_standing(&self, verifier: &JointVerifier) -> &'static str {
@@ -89,17 +89,17 @@ impl Recovery {
     }
 
     /// The part of this member's report that decides its standing.
-    pub(super) fn eligibility(&self, verifier: &JointVerifier) -> DataReport {
+    pub(super) fn own_report(&self, verifier: &JointVerifier) -> DataReport {
         DataReport {
             condition: self.state.condition,
-            is_joining: self.may_vote_while_joining(verifier),
-            later_membership: if self.lacks_membership(verifier) { self.lowest_version } else { 0 },
+            may_vote_while_joining: self.may_vote_while_joining(verifier),
+            outdated_below: if self.is_outdated_voter(verifier) { self.outdated_below } else { 0 },
             ..DataReport::default()
         }
     }
 
     /// Whether it is a voter of an earlier membership than its data has.
-    pub fn lacks_membership(&self, verifier: &JointVerifier) -> bool {
+    pub fn is_outdated_voter(&self, verifier: &JointVerifier) -> bool {
         self.is_outdated && verifier.is_voter(self.my_id)
     }
 
@@ -135,8 +135,8 @@ mod tests {
     #[test]
     fn each_standing_has_its_row_in_the_protocol() {
         let data = |condition| DataReport { condition, ..DataReport::default() };
-        let outdated = |condition| DataReport { later_membership: 7, ..data(condition) };
-        let joining = DataReport { is_joining: true, ..data(Condition::Replaced) };
+        let outdated = |condition| DataReport { outdated_below: 7, ..data(condition) };
+        let joining = DataReport { may_vote_while_joining: true, ..data(Condition::Replaced) };
         let in_every_quorum = Some(Waiver::InEveryQuorum);
         let loss_accepted = Some(Waiver::LossAccepted);
         for (report, waiver, standing) in [
@@ -153,8 +153,8 @@ mod tests {
             (data(Condition::Replaced), loss_accepted, Standing::Waived),
             (joining, in_every_quorum, Standing::Waived),
             (joining, None, Standing::Joining),
-            (data(Condition::Replaced), None, Standing::Recovering),
-            (data(Condition::Damaged), None, Standing::Recovering),
+            (data(Condition::Replaced), None, Standing::Waiting),
+            (data(Condition::Damaged), None, Standing::Waiting),
         ] {
             assert_eq!(Standing::of(&report, waiver), standing, "{report:?} {waiver:?}");
             let claims_recovery = standing.describe().contains("recovering");

@@ -83,10 +83,10 @@ fn only_a_member_that_was_in_every_quorum_waives_by_itself() {
     assert_eq!(new_disk(2, &has_served(1, &two), &two), ABSTAINS, "the other may have led alone");
 }
 
-fn holder(may_have_leader: bool, heard_at: i64) -> Option<Holder> {
-    Some(Holder {
+fn peer_with_data(may_have_leader: bool, heard_at: i64) -> Option<PeerWithData> {
+    Some(PeerWithData {
         id: EnsembleId(0xa1),
-        counts_us: false,
+        lists_us: false,
         may_have_leader,
         followed_to: 0,
         heard_at,
@@ -96,7 +96,7 @@ fn holder(may_have_leader: bool, heard_at: i64) -> Option<Holder> {
 /// An empty server 4 that has reached server 1, which has an ensemble but no line for it.
 fn joiner(verifier: &JointVerifier) -> Recovery {
     let mut joiner = member(4, Condition::New);
-    joiner.reached(1, holder(true, 0));
+    joiner.reached(1, peer_with_data(true, 0));
     assert_eq!(joiner.detect_replacement(verifier), Some(1));
     joiner
 }
@@ -121,12 +121,12 @@ fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
     let seven = voters(7, 0);
     let mut joiner = joiner(&seven);
     send(&has_served(2, &voters(3, 0)), &mut joiner, ServerState::Looking, &seven);
-    joiner.reached(1, holder(false, 0));
+    joiner.reached(1, peer_with_data(false, 0));
     assert_eq!(joiner.abstention(&seven), ABSTAINS, "server 3 may be far away");
     joiner.begin_review(ANSWER_MS);
     assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS);
-    joiner.reached(3, holder(true, ANSWER_MS));
-    assert_eq!((joiner.abstention(&seven), joiner.holders_to_ask()), (ABSTAINS, vec![1, 3]));
+    joiner.reached(3, peer_with_data(true, ANSWER_MS));
+    assert_eq!((joiner.abstention(&seven), joiner.peers_to_ask()), (ABSTAINS, vec![1, 3]));
     joiner.begin_review(2 * ANSWER_MS);
     assert_eq!(joiner.abstention(&seven), SUPPORTS_OTHERS, "server 3 is paused");
     send(&has_served(3, &seven), &mut joiner, ServerState::Looking, &seven);
@@ -137,7 +137,7 @@ fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
 fn a_joining_voter_elects_no_member_that_lacks_what_a_follower_has_logged() {
     let seven = voters(7, 0);
     let (mut joiner, member) = (joiner(&seven), |id| has_served(id, &voters(3, 0)));
-    joiner.reached(1, holder(true, 0).map(|it| Holder { followed_to: 12, ..it }));
+    joiner.reached(1, peer_with_data(true, 0).map(|it| PeerWithData { followed_to: 12, ..it }));
     joiner.disconnected(1);
     joiner.begin_review(ANSWER_MS);
     send_zxid(9, &member(2), &mut joiner, ServerState::Looking, &seven);
@@ -154,7 +154,7 @@ fn a_joining_voter_elects_no_member_that_lacks_what_a_follower_has_logged() {
 fn a_joining_voter_supports_the_candidate_of_a_java_server() {
     let four = voters(4, 0);
     let mut joiner = joiner(&four);
-    joiner.reached(1, holder(false, 0).map(|it| Holder { followed_to: 12, ..it }));
+    joiner.reached(1, peer_with_data(false, 0).map(|it| PeerWithData { followed_to: 12, ..it }));
     joiner.begin_review(ANSWER_MS);
     for (peer_epoch, zxid, expected) in
         [(0, 12, ABSTAINS), (1, 9, ABSTAINS), (1, 12, SUPPORTS_OTHERS)]

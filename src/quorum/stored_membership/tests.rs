@@ -277,7 +277,7 @@ fn a_vote_is_foreign_only_if_initial_lines_share_no_server_with_it() {
 #[test]
 fn only_lines_that_keep_a_voter_override_the_membership_in_the_data() {
     let lowest = |id, lines: &QuorumConfig, stored: &QuorumConfig| {
-        lowest_version_to_vote(id, lines, &served(stored, 1), &empty())
+        outdated_below(id, lines, &served(stored, 1), &empty())
     };
     let (three, four) = (config("h", 3, FIVE), config("h", 4, FIVE));
     let joining = parse("server.1=h1:1:2 server.4=h4:1:2:observer");
@@ -286,7 +286,7 @@ fn only_lines_that_keep_a_voter_override_the_membership_in_the_data() {
     assert_eq!(lowest(4, &config("h", 4, 0), &three), FIVE, "the lines from before its removal");
     assert_eq!(lowest(4, &config("h", 5, 0), &four), 0, "the operator has edited the lines");
     assert_eq!(lowest(4, &config("h", 4, FIVE + 1), &three), 0, "it was added again");
-    assert_eq!(lowest_version_to_vote(4, &joining, &MemberState::default(), &empty()), 0);
+    assert_eq!(outdated_below(4, &joining, &MemberState::default(), &empty()), 0);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::quorum::deadlines::Deadlines;
 use crate::quorum::election::{self, Election};
 use crate::quorum::leader::{LeaderCore, LeaderOutput};
 use crate::replica::ensemble::admission::Admission;
-use crate::replica::observing::some_of;
+use crate::replica::observing::random_delay;
 use crate::replica::outputs::RoleReport;
 use crate::replica::requests::Unfinished;
 use crate::replica::synchronization::BACKOFF_MS;
@@ -61,9 +61,10 @@ impl Replica {
                 }
                 next.delay = self.sync.end_attempt(following.core.is_some() && !following.serves());
                 if following.observer {
-                    next.delay += some_of(self.settings.observers.election_delay_ms, out.random);
+                    next.delay +=
+                        random_delay(self.settings.observers.election_delay_ms, out.random);
                 }
-                next.reload = following.doubts_memory
+                next.reload = following.needs_reload
                     || following.core.as_ref().is_some_and(|core| core.tree_in_doubt())
                     || self.must_forget_unlogged(self.membership.committed());
                 following.into_unfinished()
@@ -246,7 +247,12 @@ impl Replica {
 
     /// Leader or follower of an established epoch, and about to serve: votes say so from now on
     /// (ZOOKEEPER-1732).
-    pub(in crate::replica) fn tell_election(&mut self, epoch: i64, cx: Cx<'_>, out: &mut Outputs) {
+    pub(in crate::replica) fn on_epoch_established(
+        &mut self,
+        epoch: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
         assert!(self.role_serves(), "epoch {epoch:#x} is announced before it is established");
         let leader = match &self.role {
             Role::Following(following) => following.leader,

@@ -32,7 +32,7 @@ impl Replica {
     }
 
     /// Whether the role has timed out and its lease has expired.
-    pub(in crate::replica) fn is_partitioned(&self, cx: Cx<'_>) -> bool {
+    pub(crate) fn is_partitioned(&self, cx: Cx<'_>) -> bool {
         self.has_lost_lease(cx) && self.suspicion().is_some()
     }
 
@@ -282,12 +282,12 @@ impl Replica {
     /// When [`Replica::review_connectivity`] is due.
     pub(in crate::replica) fn connectivity_deadline(&self) -> Option<i64> {
         let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
-        let is_outdated = match connectivity.phase() {
+        let has_changed = match connectivity.phase() {
             Phase::Serving => !self.role_serves() || self.infers_no_quorum(),
             Phase::Suspecting => !self.role_serves(),
             Phase::Electing => self.role_serves(),
         };
-        let is_outdated = is_outdated || !connectivity.had_hung_disk() && self.is_disk_hung();
-        if is_outdated { Some(0) } else { connectivity.next_broadcast(timeouts) }
+        let has_changed = has_changed || !connectivity.had_hung_disk() && self.is_disk_hung();
+        if has_changed { Some(0) } else { connectivity.next_broadcast(timeouts) }
     }
 }

@@ -73,7 +73,7 @@ impl Replica {
         }
         // A joiner may need the vote of a server that has missed its addition. A voter that counts
         // need not wait for that joiner: its own quorum can elect a leader.
-        let has_vote = verifier.is_voter(my_id) && !self.recovery.lacks_membership(&verifier);
+        let has_vote = verifier.is_voter(my_id) && !self.recovery.is_outdated_voter(&verifier);
         if let Some(text) = proposal.filter(|_| verifier.is_voter(from) || !has_vote)
             && self.grace_has_passed(cx)
             && vote.config == Some(self.membership.committed().to_string())
@@ -95,9 +95,9 @@ impl Replica {
         if !matches!(self.role, Role::Looking(_) | Role::Leading(_)) {
             return;
         }
-        if let Some(witness) = self.recovery.detect_replacement(&verifier) {
+        if let Some(peer) = self.recovery.detect_replacement(&verifier) {
             log::info!(
-                "Joining an existing ensemble: server {witness} has history, and this disk has not \
+                "Joining an existing ensemble: server {peer} has history, and this disk has not \
                  joined an epoch. This server is recovering until it has synced from a leader"
             );
         }
@@ -203,7 +203,7 @@ impl Replica {
         }
         self.update_recovery(|recovery| recovery.begin_review(cx.now.mono), cx, out);
         if matches!(self.role, Role::Looking(_)) {
-            for sid in self.recovery.holders_to_ask() {
+            for sid in self.recovery.peers_to_ask() {
                 self.repeat_vote_to(sid, cx, out);
             }
         }

@@ -5,7 +5,7 @@ use crate::config::QuorumConfig;
 use crate::quorum::admission::{Evidence, Reason, judge};
 use crate::quorum::leader::LinkId;
 use crate::quorum::learner::LearnerOutput;
-use crate::quorum::recovery::Holder;
+use crate::quorum::recovery::PeerWithData;
 use crate::quorum::stored_membership::lists;
 use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica, Role};
@@ -28,12 +28,12 @@ pub(in crate::replica) enum Admission {
 
 /// What a vote or a notice tells an empty server about its sender. `None` if the sender has no
 /// committed ensemble ID.
-fn holder_of(
+fn peer_with_data(
     peer: &Identity,
     vote: &Notification,
     reason: Option<Reason>,
     now: i64,
-) -> Option<Holder> {
+) -> Option<PeerWithData> {
     let report = DataReport::take_from(&mut vote.clone());
     // Releases up to 0.7.0 do not report `awaits_quorum`. With fast failover, their status shows
     // that they do not serve yet, and a current epoch above the vote's shows that a quorum has
@@ -46,9 +46,9 @@ fn holder_of(
     let awaits_quorum = vote.state == ServerState::Looking
         || report.and_then(|it| it.awaits_quorum).unwrap_or_else(seems_to_await_quorum);
     let is_follower = vote.state == ServerState::Following && !awaits_quorum;
-    Some(Holder {
+    Some(PeerWithData {
         id: peer.committed_id()?,
-        counts_us: reason.is_none() && peer.lists_peer(),
+        lists_us: reason.is_none() && peer.lists_peer(),
         may_have_leader: Identity::was_notice(vote) || !awaits_quorum,
         followed_to: report.filter(|_| is_follower).map_or(0, |it| it.zxid),
         heard_at: now,
@@ -108,8 +108,8 @@ impl Replica {
             && self.is_empty(&own)
             && self.log.last_zxid() == 0
         {
-            let holder = holder_of(&peer, vote, reason, cx.now.mono);
-            self.update_recovery(|recovery| recovery.reached(from, holder), cx, out);
+            let with_data = peer_with_data(&peer, vote, reason, cx.now.mono);
+            self.update_recovery(|recovery| recovery.reached(from, with_data), cx, out);
         }
         let is_looking = vote.state == ServerState::Looking;
         if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
@@ -119,7 +119,7 @@ impl Replica {
         if peer.is_none() || is_vote && (reason.is_none() || has_found_quorum()) {
             if !own.is_bound()
                 && matches!(self.role, Role::Looking(_))
-                && self.later_membership(vote).is_some()
+                && self.newer_config_in(vote).is_some()
                 && let Some(tracker) = &mut self.identity
             {
                 // A copy has the ID of its original until it serves.
@@ -163,11 +163,11 @@ impl Replica {
         };
         self.is_empty(own)
             && matches!(condition(), Some(Condition::Survivor | Condition::LossAccepted))
-            && self.later_membership(vote).is_some_and(lists_our_quorum)
+            && self.newer_config_in(vote).is_some_and(lists_our_quorum)
     }
 
     /// The configuration in a vote, if it would replace this server's.
-    fn later_membership(&self, vote: &Notification) -> Option<QuorumConfig> {
+    fn newer_config_in(&self, vote: &Notification) -> Option<QuorumConfig> {
         let text = vote.config.as_ref().filter(|_| self.reconfig_enabled())?;
         let theirs = QuorumConfig::parse(text, true).ok()?;
         (theirs.version > self.membership.committed.version).then_some(theirs)
@@ -187,8 +187,8 @@ impl Replica {
         };
         peer.iter().for_each(|peer| tracker.query(peer, self.now));
         let peer = peer.unwrap_or_default();
-        let is_joining = reason == Reason::Unlisted && !peer.is_bound();
-        if !is_joining && tracker.should_warn(sid, &peer, reason, self.now) {
+        let may_be_new_member = reason == Reason::Unlisted && !peer.is_bound();
+        if !may_be_new_member && tracker.should_warn(sid, &peer, reason, self.now) {
             self.log_rejection(sid, own, &peer, reason);
         }
     }
@@ -388,8 +388,8 @@ mod tests {
             if let Some(phase) = phase {
                 PeerStatus { phase, ..PeerStatus::default() }.attach_to(&mut vote);
             }
-            let holder = holder_of(&peer, &vote, None, 0).unwrap();
-            assert_eq!((holder.may_have_leader, holder.followed_to), expected, "{vote:?}");
+            let with_data = peer_with_data(&peer, &vote, None, 0).unwrap();
+            assert_eq!((with_data.may_have_leader, with_data.followed_to), expected, "{vote:?}");
         }
     }
 }

@@ -49,7 +49,7 @@ pub struct Following {
     /// Present while this server is an observer master.
     pub(in crate::replica) observers: Option<ObserverMasterCore>,
     /// The tree must be reloaded when this role ends.
-    pub(in crate::replica) doubts_memory: bool,
+    pub(in crate::replica) needs_reload: bool,
     /// The epoch in the votes by which the leader was found. If that is the leader's own epoch, a
     /// quorum had established it without this server.
     pub(in crate::replica) voted_epoch: i64,
@@ -94,7 +94,7 @@ impl Following {
             expected: None,
             may_truncate: true,
             observers: None,
-            doubts_memory: false,
+            needs_reload: false,
             voted_epoch: 0,
             is_forgotten: false,
             has_snapshot: false,

@@ -224,7 +224,7 @@ impl Replica {
             match pending {
                 _ if self.connections.get(session).is_none_or(|c| c.is_closing) => {}
                 Pending::Request(to, body) => self.submit(session, to, body, cx, out),
-                Pending::Local(work) => self.in_turn(session, work),
+                Pending::Local(work) => self.queue_after_writes(session, work),
                 Pending::Barrier(_) => unreachable!("a hold has no barriers"),
             }
         }

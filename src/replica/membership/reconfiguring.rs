@@ -15,7 +15,7 @@ use crate::wire::{epoch_of, epoch_start};
 
 /// How long an election may fail before an unlogged proposal is withdrawn, ms. It takes a few
 /// hundred milliseconds if a quorum is reachable.
-const IN_VAIN_MS: i64 = 5_000;
+const WITHDRAW_AFTER_MS: i64 = 5_000;
 
 impl Replica {
     pub(in crate::replica) fn reconfig_enabled(&self) -> bool {
@@ -119,7 +119,7 @@ impl Replica {
             Choice::Relocated(config) | Choice::Removed(config) => {
                 self.membership.committed = Arc::new(config);
                 self.membership.last_seen = Arc::clone(&self.membership.committed);
-                self.tell_members(cx, out);
+                self.announce_members(cx, out);
             }
         }
     }
@@ -155,8 +155,8 @@ impl Replica {
             false => MemberOrder::Withdraw,
         };
         self.membership.last_seen = config;
-        self.keep(order, out);
-        self.tell_members(cx, out);
+        self.save_config(order, out);
+        self.announce_members(cx, out);
     }
 
     /// Withdraws a proposed configuration that this server has saved but not logged, if no leader
@@ -171,8 +171,8 @@ impl Replica {
             let Membership { committed, last_seen, .. } = &mut self.membership;
             log::warn!("Withdrawing the proposed configuration: no leader was elected under it");
             *last_seen = Arc::clone(committed);
-            self.keep(MemberOrder::Withdraw, out);
-            self.tell_members(cx, out);
+            self.save_config(MemberOrder::Withdraw, out);
+            self.announce_members(cx, out);
         }
     }
 
@@ -184,7 +184,7 @@ impl Replica {
         let is_unlogged = last_seen.version > committed.version.max(self.log.last_zxid());
         let has_peers = || committed.participants().any(|voter| voter.id != self.settings.my_id);
         (is_unlogged && has_peers() && !self.recovery.is_recovering())
-            .then_some(looking.since + IN_VAIN_MS + 1)
+            .then_some(looking.since + WITHDRAW_AFTER_MS + 1)
     }
 
     /// Learns of a pending reconfiguration that a peer has logged and this server has missed. With
@@ -336,13 +336,15 @@ impl Replica {
         let has_quorum = !self.role.is_vacant();
         // A former leader has saved the configuration already, but must still remove the file of
         // the proposal.
-        if goes_on || self.membership.is_kept() || has_quorum && config.servers.contains_key(&my_id)
+        if goes_on
+            || self.membership.is_saved()
+            || has_quorum && config.servers.contains_key(&my_id)
         {
-            self.keep_committed(out);
+            self.save_committed(out);
         }
         self.show_config(cx);
         self.remember_voters();
-        self.tell_members(cx, out);
+        self.announce_members(cx, out);
         if config.has_members_of(&old) {
             return false;
         }
@@ -361,35 +363,35 @@ impl Replica {
     /// Saves the committed configuration, if necessary. A removed server cannot start with it, so
     /// it saves it only once the members have: when its leader continues, or after a sync with
     /// another.
-    pub(in crate::replica) fn keep_committed(&mut self, out: &mut Outputs) {
+    pub(in crate::replica) fn save_committed(&mut self, out: &mut Outputs) {
         let config = Arc::clone(&self.membership.committed);
-        if !self.membership.is_kept() {
-            self.keep_in_force(&config, out);
+        if !self.membership.is_saved() {
+            self.save_as_committed(&config, out);
         }
         if config.version == self.membership.last_seen.version {
-            self.keep(MemberOrder::Withdraw, out);
+            self.save_config(MemberOrder::Withdraw, out);
         }
     }
 
     /// Saves the configuration that this member has adopted while it had no quorum.
-    pub(in crate::replica) fn keep_adopted(&mut self, out: &mut Outputs) {
+    pub(in crate::replica) fn save_adopted(&mut self, out: &mut Outputs) {
         let is_member = self.membership.committed.servers.contains_key(&self.settings.my_id);
-        if is_member && !self.membership.is_kept() {
-            self.keep_committed(out);
+        if is_member && !self.membership.is_saved() {
+            self.save_committed(out);
         }
     }
 
     /// Saves a configuration as committed, ordered before any packet that announces it.
-    pub(in crate::replica) fn keep_in_force(
+    pub(in crate::replica) fn save_as_committed(
         &mut self,
         config: &Arc<QuorumConfig>,
         out: &mut Outputs,
     ) {
         let erase_client_address = own_client_address(config, self.settings.my_id).is_some();
         let config = Arc::clone(config);
-        self.membership.kept = config.version;
+        self.membership.saved_version = config.version;
         self.log.mark_next_flush(LogMark::Config(config.version));
-        self.keep(MemberOrder::Activate { config, erase_client_address }, out);
+        self.save_config(MemberOrder::Activate { config, erase_client_address }, out);
     }
 
     /// Writes the committed configuration to its znode, since it may have arrived without a
@@ -433,12 +435,12 @@ impl Replica {
         }
     }
 
-    fn keep(&mut self, order: MemberOrder, out: &mut Outputs) {
+    fn save_config(&mut self, order: MemberOrder, out: &mut Outputs) {
         out.log.push(LogOrder::Do(LogCommand::Members(order)));
     }
 
     /// Updates the election and the peer connections.
-    fn tell_members(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+    fn announce_members(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let Membership { committed, last_seen, .. } = &self.membership;
         let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
         self.recovery.copy_configs(&committed, &last_seen);

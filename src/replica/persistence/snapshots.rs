@@ -28,7 +28,7 @@ pub(in crate::replica) struct SnapshotScheduler {
     is_forced: bool,
     forced_at: Option<i64>,
     /// The newest snapshot has no membership, which this server adds without a transaction.
-    is_outdated: bool,
+    is_without_membership: bool,
     /// Files are lost or corrupt, and the repair has not started yet.
     needs_repair: bool,
     /// Set until the file monitor, which alone knows, says that a repair has succeeded.
@@ -46,7 +46,7 @@ impl SnapshotScheduler {
             is_running: false,
             is_forced: true,
             forced_at: None,
-            is_outdated: false,
+            is_without_membership: false,
             needs_repair: false,
             has_damage: false,
             request: None,
@@ -102,13 +102,14 @@ impl SnapshotScheduler {
 
     /// Records that the newest snapshot has no membership, so that a forced snapshot is taken even
     /// if it has the same zxid.
-    pub fn mark_outdated(&mut self) {
-        self.is_outdated = true;
+    pub fn mark_without_membership(&mut self) {
+        self.is_without_membership = true;
     }
 
     /// Consumes [`Self::force`]. Returns `false` if the newest snapshot already has everything.
     pub fn take_forced(&mut self, last_zxid: i64) -> bool {
-        std::mem::take(&mut self.is_forced) && (last_zxid > self.newest || self.is_outdated)
+        std::mem::take(&mut self.is_forced)
+            && (last_zxid > self.newest || self.is_without_membership)
     }
 
     pub fn request_repair(&mut self) {
@@ -166,7 +167,7 @@ impl SnapshotScheduler {
         self.is_running = true;
         self.policy.snapshot_taken(out.random);
         self.newest = self.newest.max(tree.last_zxid());
-        self.is_outdated = false;
+        self.is_without_membership = false;
         out.commands.push(Command::TakeSnapshot(tree.freeze()));
         true
     }
@@ -188,7 +189,7 @@ impl SnapshotScheduler {
     /// Records that a snapshot from elsewhere, a leader's or a backup, replaces the history.
     pub fn installed(&mut self, zxid: i64, random: u64) {
         self.newest = zxid;
-        self.is_outdated = false;
+        self.is_without_membership = false;
         self.policy.snapshot_taken(random);
     }
 }

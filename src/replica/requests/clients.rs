@@ -170,7 +170,7 @@ impl Replica {
         let to = ReplyTo { conn, slot, xid, op, caller, audited };
         if is_read(op) {
             let read = Box::new(OrderedRead { to, session, body });
-            return self.in_turn(session, Work::Read(read));
+            return self.queue_after_writes(session, Work::Read(read));
         }
         self.submit(session, to, body, cx, out);
     }
@@ -192,7 +192,7 @@ impl Replica {
         self.touch(session, cx.now.mono);
         if op == code::CLOSE_SESSION && self.is_local_session(session) {
             self.connections.mark_closing(session);
-            return self.in_turn(session, Work::CloseLocal { to, session });
+            return self.queue_after_writes(session, Work::CloseLocal { to, session });
         }
         if op == code::CLOSE_SESSION {
             log::info!("Submitting global closeSession request for session {session:#x}");
@@ -202,18 +202,21 @@ impl Replica {
         if self.settings.eager_acl_check
             && let Err(err) = eager_acl_check(&cx.db.tree, auth, op, &body, &to.caller.ids, options)
         {
-            return self.in_turn(session, Work::Dismiss { to, err });
+            return self.queue_after_writes(session, Work::Dismiss { to, err });
         }
         if matches!(self.role, Role::Following(_))
             && let Err(why) = check_readable(op, &body)
         {
             log_undecodable(&to.caller, session, (op, &body), &why);
-            return self.in_turn(session, Work::Refuse { to, err: ErrorCode::MarshallingError });
+            return self.queue_after_writes(
+                session,
+                Work::Refuse { to, err: ErrorCode::MarshallingError },
+            );
         }
         let upgrade_error = self.upgrade_if_needed(session, op, &body, cx, out);
         if let Role::Following(following) = &mut self.role {
             match upgrade_error {
-                Some(err) => self.in_turn(session, Work::Refuse { to, err }),
+                Some(err) => self.queue_after_writes(session, Work::Refuse { to, err }),
                 None => following.submit(session, to, body, out),
             }
             return;
@@ -244,7 +247,7 @@ impl Replica {
     }
 
     /// Queues work that needs no transaction behind the session's unanswered writes.
-    pub(in crate::replica) fn in_turn(&mut self, session: i64, work: Work) {
+    pub(in crate::replica) fn queue_after_writes(&mut self, session: i64, work: Work) {
         let work = match self.waiting_for_leader() {
             Some(waiting) => waiting.defer(session, work),
             None => Some(work),
@@ -252,7 +255,7 @@ impl Replica {
         match (work, &mut self.role) {
             (None, _) => {}
             (Some(work), Role::Following(f)) => self.commits.extend(f.behind_writes(session, work)),
-            (Some(work), _) => self.in_order(session, work, 0),
+            (Some(work), _) => self.queue_after_proposals(session, work, 0),
         }
     }
 }

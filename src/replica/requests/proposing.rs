@@ -32,7 +32,7 @@ impl Replica {
             }
             (Outcome::Txn(prepared), origin) => self.propose(prepared, origin, cx, out),
             (Outcome::NoTxn(Err(err)), Origin::Client(to)) => {
-                self.in_order(request.session, Work::Refuse { to, err }, 0);
+                self.queue_after_proposals(request.session, Work::Refuse { to, err }, 0);
             }
             // A local `sync` completes when all outstanding proposals are committed, and a quorum
             // has confirmed this leader.
@@ -41,7 +41,11 @@ impl Replica {
                     Role::Leading(leading) => leading.core.request_confirmation(&mut leading.out),
                     _ => 0,
                 };
-                self.in_order(request.session, Work::Sync { to, path: request.body.into() }, round);
+                self.queue_after_proposals(
+                    request.session,
+                    Work::Sync { to, path: request.body.into() },
+                    round,
+                );
             }
             (Outcome::NoTxn(_), _) => {}
         }
@@ -112,7 +116,7 @@ impl Replica {
     }
 
     /// Queues work that is not a transaction after all outstanding proposals and `round`.
-    pub(super) fn in_order(&mut self, session: i64, work: Work, round: i64) {
+    pub(super) fn queue_after_proposals(&mut self, session: i64, work: Work, round: i64) {
         match self.role.sequencer() {
             Some(sequencer) => self.commits.extend(sequencer.defer(session, work, round)),
             None => self.commits.push(work),

@@ -189,7 +189,7 @@ impl Replica {
         match remedy {
             Remedy::LookElsewhere => {
                 if let Role::Following(following) = &mut self.role {
-                    following.doubts_memory = true;
+                    following.needs_reload = true;
                 }
                 self.step_down(&unresolved_divergence(leader), out);
             }

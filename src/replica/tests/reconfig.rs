@@ -205,7 +205,7 @@ fn a_vote_that_commits_a_saved_configuration_removes_its_proposal() {
         let mut bench = Bench::with(2, &members("participant", 0), |settings| {
             settings.quorum.as_mut().unwrap().last_seen = Some(parse(&next));
         });
-        bench.driver.replica_mut().membership.kept = saved;
+        bench.driver.replica_mut().membership.saved_version = saved;
         let notification = Notification {
             state: ServerState::Looking,
             leader: 1,

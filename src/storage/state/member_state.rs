@@ -53,7 +53,7 @@ pub struct MemberState {
     pub(crate) condition: Condition,
     /// With `Replaced`: no peer has expected data of this member, so it is joining. Cleared once
     /// one does, since the disk then counts as lost.
-    pub(crate) is_joining: bool,
+    pub(crate) no_data_expected: bool,
     /// Written with the condition, and extended before this member joins a later epoch. Files
     /// beyond it are therefore another program's. `None` for an intact member.
     pub(crate) scope: Option<Scope>,
@@ -217,7 +217,7 @@ impl MemberState {
             self.served_alone,
             self.own_reconfig,
             self.discarded,
-            self.is_joining,
+            self.no_data_expected,
         );
         let text = format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes()));
         let path = layout.snap_dir().join(FILE_NAME);
@@ -247,7 +247,7 @@ impl MemberState {
             served_alone: field("servedAlone") == Some("true"),
             own_reconfig: field("ownReconfig").map_or(Ok(0), str::parse).ok()?,
             discarded: field("discarded").map_or(Ok(0), str::parse).ok()?,
-            is_joining: field("joining") == Some("true"),
+            no_data_expected: field("joining") == Some("true"),
             ..Self::default()
         };
         if let Some(history) = field("history") {
