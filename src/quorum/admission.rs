@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
 
-/// What a server says about itself to each peer.
+/// All that a server needs to build its [`Identity`] for any peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Identities {
     /// Without the fields about a receiver.
     pub(crate) own: Identity,
-    /// The configured address of each member.
+    /// A checksum of each member's configured election addresses, by server ID.
     pub(crate) addresses: BTreeMap<i64, u32>,
     /// The process that has last answered at each of those addresses.
     pub(crate) instances: BTreeMap<u32, u64>,
@@ -30,9 +30,9 @@ impl Identities {
 pub(crate) enum Verdict {
     /// Its votes and its membership count.
     Accept,
-    /// It has no vote, but nothing shows that it is another server than it claims.
+    /// Its vote does not count, but nothing shows that it is another server than it claims.
     Ignore(Reason),
-    /// Nor may it replace an open election connection with the same server ID.
+    /// Its vote does not count, and it may not replace an open election connection with its ID.
     Distrust(Reason),
     /// It belongs to another ensemble, by its data and by its address.
     Disconnect(Reason),
@@ -57,9 +57,9 @@ pub(crate) enum Reason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Evidence {
     None,
-    /// It has no server in common with this server's initial lines.
+    /// The membership has no server in common with this server's initial lines.
     NoCommonServer,
-    /// It is of the ensemble whose membership this server has, and may have been added later.
+    /// The sender belongs to this server's ensemble, and may have been added to it later.
     SameEnsemble,
 }
 
@@ -75,12 +75,13 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
     let epoch = own.epoch_without_id();
     let has_served = epoch > Some(0);
     let is_same_epoch = epoch.is_some() && epoch == peer.epoch_without_id();
+    // Normally each server's line for the other must reach it. Here one of the two is enough.
     let needs_one_line = match (own.lists_peer(), peer.lists_peer()) {
-        // An outdated line has worked before the upgrade.
+        // Both have served together before an upgrade gave them identities, despite a wrong line.
         (true, true) => has_served && is_same_epoch,
-        // This server is joining.
+        // This server may be new, so that the peer has no line for it yet.
         (true, false) => !own.is_bound(),
-        // It has missed the peer's addition.
+        // This server may have missed the reconfiguration that added the peer.
         (false, _) => has_served || is_same_epoch || vote == Evidence::SameEnsemble,
     };
     let reason = match (own.reaches(peer), peer.reaches(own)) {
@@ -97,7 +98,9 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
     let is_elsewhere = own.lists_peer() && !own.reaches(peer);
     match (own.has_other_id(peer), is_elsewhere) {
         (false, false) => Verdict::Ignore(reason),
-        // Reconnecting after its address has answered could make a survivor miss the election.
+        // During a failback, the peer may be a survivor that only seems to be elsewhere, until it
+        // has answered at its configured address. Such a peer keeps its connection: while it
+        // reconnected, the others could elect a leader without its writes.
         (true, true) if own.has_unexplained_id(peer) => Verdict::Disconnect(reason),
         _ => Verdict::Distrust(reason),
     }
@@ -119,28 +122,29 @@ impl Identity {
         self.ensemble.filter(|it| it.is_committed).map(|it| it.id)
     }
 
-    /// Its ensemble, unless its server lines have changed since.
+    /// This server's ensemble ID, unless the server has moved since it stored that.
     pub fn unmoved(&self) -> Option<Ensemble> {
         self.ensemble.filter(|_| !self.is_moved)
     }
 
-    /// Whether it knows that it is a member of its ensemble.
+    /// Whether this server is *bound* to its ensemble: it has a committed ID, and has not moved.
     pub fn is_bound(&self) -> bool {
         self.unmoved().is_some_and(|it| it.is_committed)
     }
 
-    /// Whether its configuration has a line for the peer's server ID.
+    /// Whether this server's configuration has a line for the peer's server ID.
     pub fn lists_peer(&self) -> bool {
         self.receiver_address.is_some()
     }
 
-    /// Whether the peer is the server that this line names.
+    /// Whether this server's line for the peer leads to that very process.
     pub fn reaches(&self, peer: &Self) -> bool {
         self.receiver_address == Some(peer.address) || self.receiver_instance == Some(peer.instance)
     }
 
-    /// Whether it sends a notice to a peer that asks to be dialled. That peer may be empty, and at
-    /// an address that this server does not know, so it would otherwise hear of no ensemble.
+    /// Whether this server sends a notice to a peer that asks to be dialled. An empty peer needs
+    /// one: it may be at an address that this server does not know, and would otherwise not learn
+    /// that an ensemble exists.
     pub fn informs(&self, peer: &Self) -> bool {
         self.committed_id().is_some() && peer.ensemble.is_none() && peer.current_epoch == 0
     }
@@ -177,32 +181,36 @@ impl Identity {
         ids.is_some_and(|(own, theirs)| [theirs.id, theirs.first_id()].contains(&own.first_id()))
     }
 
-    /// Whether it has left the peer's ensemble, and has served under another ID since.
+    /// Whether this server has left the peer's ensemble, and has served under another ID since.
     pub fn has_later_id_than(&self, peer: &Self) -> bool {
         let epoch = |it: &Self| it.ensemble.map(|it| it.epoch);
         self.has_other_id(peer) && self.is_related_to(peer) && epoch(self) > epoch(peer)
     }
 
-    /// Whether edits of the server lines explain that its ID is `own`, and the peer's another.
+    /// Whether edits of the server lines explain that this server's ID is `own`, and the peer's
+    /// another.
     fn continues(&self, own: Ensemble, peer: &Self) -> bool {
         let is_related = self.is_related_to(peer);
         let peer_was_down = own.previous.is_some() && peer.current_epoch < own.epoch;
         match (self.is_copy, peer.is_copy) {
             // Release 0.4.0 forgets the first ID at the second change.
             (false, false) => is_related || self.is_moved && peer_was_down,
-            // The whole ensemble has moved, and the peer cannot win an election.
+            // The peer looks like a copy because the whole ensemble moved while it was down. With
+            // its earlier epoch it cannot win an election.
             (_, true) => is_related && peer_was_down,
             (true, false) => false,
         }
     }
 
-    /// Whether it is a copy without an ID that could win an election in the peer's ensemble.
+    /// Whether this server is a copy without an ID, whose epoch could win an election in the peer's
+    /// ensemble.
     fn is_copy_that_could_win_over(&self, peer: &Self) -> bool {
         let could_win = |it: Ensemble| it.is_committed && self.current_epoch >= it.epoch;
         self.is_copy && self.ensemble.is_none() && peer.unmoved().is_some_and(could_win)
     }
 
-    /// Its epoch, if it has no ID and has not moved: it is new, or has just been upgraded.
+    /// This server's epoch, if it has no ID and has not moved: it is new, or has just been
+    /// upgraded.
     fn epoch_without_id(&self) -> Option<i64> {
         (self.ensemble.is_none() && !self.is_moved).then_some(self.current_epoch)
     }
@@ -212,7 +220,8 @@ impl Identity {
         judge(self, peer.sid, Some(peer), Evidence::None)
     }
 
-    /// Whether it may join a quorum that the peer belongs to, although it has no vote there.
+    /// Whether this server may join a quorum that the peer belongs to, although its vote does not
+    /// count there.
     pub fn may_join(&self, peer: &Self) -> bool {
         self.reaches(peer) && !matches!(peer.verdict_on(self), Verdict::Disconnect(_))
     }

@@ -43,7 +43,7 @@ struct Peer {
     status: PeerStatus,
     voters: Voters,
     received_at: i64,
-    /// The shortest on this connection, so that a stall does not count as distance.
+    /// The shortest round-trip time on this connection, so that a stall does not count as distance.
     round_trip: Option<i64>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct LocalState {
     pub phase: Phase,
     /// The leader of its role.
     pub leader: Option<i64>,
-    /// Its weight and its data allow it to lead.
+    /// This server's weight and data allow it to lead.
     pub is_eligible: bool,
     pub disk_wait: i64,
     pub disk_timeout: i64,
@@ -126,8 +126,9 @@ impl Connectivity {
         self.search.contact_at.remove(&sid);
     }
 
-    /// The round-trip time to the most distant voter that has not stopped answering. The only
-    /// sample of one that has may include a partition, and no later one corrects it.
+    /// The round-trip time to the most distant voter that still answers. A voter that has stopped
+    /// is left out: its only sample may include the time of a partition, and no later one would
+    /// correct that.
     pub fn round_trip(&self, verifier: &JointVerifier, timeouts: &Timeouts) -> i64 {
         let has_stopped = |sid, round_trip| {
             self.search.contact_at.get(sid).is_some_and(|at| timeouts.is_overdue(*at, round_trip))
@@ -139,7 +140,8 @@ impl Connectivity {
             .unwrap_or_default()
     }
 
-    /// Ranks this server after all others, as a Lamport clock does. A rank lasts for one search.
+    /// Records a failed candidacy by raising this server's `failure_rank` above all that it knows,
+    /// as in a Lamport clock. Lower ranks go first. The rank is reset when this server serves.
     pub fn candidacy_failed(&mut self) {
         if self.own.phase == Phase::Serving {
             return;
@@ -179,9 +181,11 @@ impl Connectivity {
             Phase::Suspecting => self.search.suspect = local.leader,
             Phase::Electing => {}
         }
-        // Half the timeout, so that disks which stall together are no alternative to each other.
+        // A disk counts as responding only up to half its timeout. Otherwise, when all disks stall
+        // together, the last to time out would seem an alternative to the first.
         let is_ready = |s: PeerStatus| s.phase != Phase::Serving && s.disk_wait <= FULL_TIMEOUT / 2;
-        // A follower can join the new epoch before its leader does.
+        // A peer votes for no shorter log than its own. Once this server is elected, that test no
+        // longer applies: a follower can join the new epoch before its leader does.
         let accepts = |log: (i64, i64)| !Abstention::is_total(log.1) && (leads || log <= local.log);
         let could_support = |sid| {
             self.has_same_voters(sid)
@@ -199,7 +203,7 @@ impl Connectivity {
             .current()
             .voters()
             .any(|sid| self.contact(sid, timeouts).is_some_and(goes_first));
-        // An attempt that is under way continues.
+        // A server that is already elected does not yield, but finishes its attempt.
         self.own.yields = has_alternative && !leads;
         self.own.can_lead = is_able && !self.own.yields;
         if self.own.can_lead {
@@ -250,9 +254,11 @@ impl Connectivity {
         self.hung_at.is_some()
     }
 
-    /// Whether a leader reports that it has no quorum. It may not hear this server either, so this
-    /// needs no contact. A server whose disk may be the cause ignores the report, so the end of a
-    /// stall starts no election.
+    /// Whether the leader's latest status says that it has no quorum. The status counts even
+    /// without contact, because a leader that hears no quorum may not hear this server either.
+    ///
+    /// It is ignored if this server's disk was hung just now. That disk may be why the leader had
+    /// no quorum, and the end of the stall should not start an election.
     pub fn reports_no_quorum(&self, leader: i64, timeouts: &Timeouts) -> bool {
         !self.had_hung_disk()
             && self.report(leader, timeouts).is_some_and(|status| status.phase == Phase::Suspecting)
@@ -262,8 +268,8 @@ impl Connectivity {
         self.report(sid, timeouts).is_some_and(|status| status.disk_wait >= FULL_TIMEOUT)
     }
 
-    /// Whether a sync that was queued `age` ago has stopped arriving. It may stall for the timeout,
-    /// or for as long as it has made progress.
+    /// Whether a follower reports that its sync, which was queued `age` ago, has stopped arriving.
+    /// A sync may stall for the election timeout, or for as long as it has made progress.
     pub fn reports_stalled_sync(&self, sid: i64, age: i64, timeouts: &Timeouts) -> bool {
         let limit = timeouts.election_timeout().max(age / 2);
         let sync = self.report(sid, timeouts).and_then(|status| status.sync);
@@ -328,10 +334,13 @@ impl Connectivity {
         self.status(sid).is_some_and(|status| status.disk_wait >= FULL_TIMEOUT)
     }
 
+    /// Whether a server has not been healthy for the election timeout, while some server could
+    /// lead.
     fn has_failed(&self, sid: i64, healthy_at: Option<&i64>, timeouts: &Timeouts) -> bool {
         let reported_at = self.peers.get(&sid).map_or(timeouts.running(), |peer| peer.received_at);
         self.search.viable_since.is_some_and(|since| {
-            // Disks that stall together may also recover together.
+            // A hung disk excludes a server only if it is still reported one interval after another
+            // server could lead, since disks that stall together may also recover together.
             timeouts.has_passed(healthy_at.map_or(since, |at| since.max(*at)))
                 || self.has_hung_disk(sid) && reported_at - since >= timeouts.interval()
         })

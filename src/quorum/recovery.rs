@@ -16,8 +16,8 @@
 //!
 //! An empty disk cannot tell whether it is new or wiped, and a lagging peer cannot know which
 //! voters joined while it was away. So each member remembers all voters of the configuration under
-//! which it served, and expects data of every one of them. An empty voter of which no peer expects
-//! data is *joining*: see [`joining`].
+//! which it served, and *expects data* of every one of them. An empty voter that has found an
+//! ensemble, but of which no peer expects data, is recovering in a milder form: see [`joining`].
 //!
 //! [`standing`] decides from all this who may vote.
 
@@ -59,16 +59,18 @@ pub(crate) struct Recovery {
     saved: Option<MemberState>,
     /// The voters heard from since this member was last part of an established quorum.
     peers: BTreeMap<i64, Peer>,
-    /// These outlast connections: a holder that rejects this server closes each one.
+    /// Recorded only while this server is empty. Unlike `peers`, the entries outlast connections,
+    /// because a peer that rejects this server closes each one.
     peers_with_data: BTreeMap<i64, PeerWithData>,
-    /// The highest zxid that a follower without this server's line has logged. It may be committed
-    /// by a quorum that a new one does not intersect.
+    /// The highest zxid that a follower without a line for this server is known to have logged. A
+    /// quorum under those other lines may have committed it, and need not intersect this server's.
     followed_to: i64,
-    /// When this process first reached a holder, monotonic ms.
+    /// When the first entry was added to `peers_with_data`, monotonic ms.
     first_reached_at: Option<i64>,
-    /// See [`outdated_below`]. It applies until this member serves.
+    /// Memberships with a lower version are outdated: see [`outdated_below`]. Reset when this
+    /// member serves.
     outdated_below: i64,
-    /// Its membership is earlier than that.
+    /// This member's present membership is outdated.
     is_outdated: bool,
     /// When the last review began, monotonic ms.
     reviewed_at: i64,
@@ -106,8 +108,9 @@ impl Recovery {
         self.state.is_recovering()
     }
 
-    /// The state, if it has changed since the last call. This member joins no epoch before it has
-    /// accepted it, so its own progress never makes the saved state obsolete.
+    /// The state, if it has changed since the last call. Its scope is first extended to the
+    /// accepted epoch. This member joins no later one, so its own progress never makes the saved
+    /// state obsolete.
     pub fn take_change(&mut self, accepted_epoch: i64) -> Option<&MemberState> {
         self.state.extend_to(accepted_epoch);
         (!self.is_saved()).then(|| &*self.saved.insert(self.state.clone()))
@@ -144,7 +147,8 @@ impl Recovery {
         peer
     }
 
-    /// Ends the recovery of an empty disk if no voter has any data that it could endanger.
+    /// Ends the recovery of an empty disk if every voter is reachable and empty, so that there is
+    /// no data to recover. Returns whether it did.
     pub fn start_over_if_all_empty(&mut self, last_logged: i64, verifier: &JointVerifier) -> bool {
         let is_empty = |sid| match self.peers.get(&sid) {
             Some(Peer { report: Some(report), is_looking: true, .. }) => {
@@ -172,7 +176,8 @@ impl Recovery {
     pub fn resynced(&mut self, config: &QuorumConfig) {
         assert!(self.is_recovering(), "resynced while {:?}", self.state.condition);
         if self.is_joining() {
-            // The leader may not be established, so the other new voters may still be empty.
+            // The voters are not remembered yet. The leader may never be established, and this
+            // member would then expect data of new voters that are still empty.
             self.state.condition = Condition::Intact;
             self.state.no_data_expected = false;
         } else {
@@ -184,7 +189,9 @@ impl Recovery {
     pub fn serving(&mut self, config: &QuorumConfig, epoch: i64) {
         assert!(!self.is_recovering(), "serving while {:?}", self.state.condition);
         self.remember(config);
-        // Only when it matters, so that an ordinary election does not wait for this file.
+        // A restart must ignore a logged reconfiguration that this membership has superseded, so
+        // `config_epoch` has to pass it. Otherwise the epoch is updated only if the file is written
+        // anyway, so that an ordinary election does not wait for it.
         let supersedes_reconfig = self.reconfig_zxid > config.version;
         let is_epoch_too_early = self.state.config_epoch <= epoch_of(self.reconfig_zxid);
         if is_epoch_too_early && (supersedes_reconfig || !self.is_saved()) {
@@ -194,7 +201,7 @@ impl Recovery {
         self.peers_with_data.clear();
     }
 
-    /// Expects no data of the other voters. This member itself stays on record.
+    /// Stops expecting data of the voters that cannot have any. This member itself stays on record.
     pub fn retain_voters(&mut self, may_have_data: impl Fn(i64) -> bool) {
         self.state.voters.retain(|sid| *sid == self.my_id || may_have_data(*sid));
     }
@@ -221,25 +228,29 @@ impl Recovery {
         self.state.own_reconfig = config.version;
     }
 
-    /// After an edit, a later version no longer descends from this member's own reconfiguration.
+    /// Records that this member starts with edited server lines. A later membership then need not
+    /// descend from its own reconfiguration.
     pub fn membership_edited(&mut self) {
         self.state.own_reconfig = 0;
     }
 
-    /// Whether no leader of the membership `last_seen` need have the writes that this member has
-    /// served alone. Zab preserves them across its own reconfiguration, unless an edit undoes that.
+    /// Whether this member has served alone, and a leader of the membership `last_seen` may lack
+    /// those writes. It cannot if this member has itself proposed that membership or an earlier one
+    /// since, because Zab preserves committed writes across a reconfiguration.
     pub fn has_unshared_writes(&self, last_seen: &QuorumConfig) -> bool {
         let is_reconfigured = (1..=last_seen.version).contains(&self.state.own_reconfig);
         self.state.served_alone && !is_reconfigured
     }
 
-    /// Keeps a copy with the data, since the configuration files may not outlive a container.
+    /// Copies both configurations to the member state, since the configuration files may not
+    /// outlive a container.
     pub fn copy_configs(&mut self, committed: &QuorumConfig, last_seen: &QuorumConfig) {
         self.may_have_logged_reconfig(last_seen.version);
         // Server lines without a version say nothing about what the ensemble has agreed on.
         let has_version = committed.version != 0;
         self.is_outdated = has_version && last_seen.version < self.outdated_below;
-        // The next start must find the later membership again.
+        // An outdated membership must not overwrite the later one, which the next start has to
+        // find.
         if committed.version < self.outdated_below {
             return;
         }
@@ -262,7 +273,9 @@ impl Recovery {
         self.state.history.add_start(self.my_id, config);
     }
 
-    /// Files that are no edit now stay so, although a later membership replaces the proposal.
+    /// Adds the membership in the configuration files to the history, if this member has had it. It
+    /// may be on record only as the pending proposal, which a later one overwrites. The next start
+    /// would then mistake the same files for an operator's edit.
     pub fn remember_files(&mut self, files: &QuorumConfig) {
         if self.state.has_had(files) {
             self.state.history.add(files);
@@ -273,8 +286,9 @@ impl Recovery {
         self.reconfig_zxid = self.reconfig_zxid.max(zxid);
     }
 
-    /// Ends a survivor's right to lead alone once a quorum of voters is reachable. No peer gets its
-    /// data before that, so no quorum can continue its history without it.
+    /// Ends a survivor's right to lead alone once a quorum of voters is reachable. A survivor that
+    /// leads alone accepts no learners, so until then no quorum can continue its history without
+    /// it.
     pub fn rejoin_if_reachable(&mut self, verifier: &JointVerifier) -> bool {
         let is_reachable = |sid| sid == self.my_id || self.peers.contains_key(&sid);
         let rejoins = self.is(Condition::Survivor) && verifier.is_quorum(is_reachable);
@@ -335,8 +349,8 @@ impl Recovery {
         }
     }
 
-    /// Whether `sid` may have acknowledged writes. A voter that a later reconfiguration added may
-    /// have; one that the operator has just added to a static configuration has not.
+    /// Whether server `sid` may have acknowledged writes. That includes a voter that a later
+    /// reconfiguration has added, but not one that the operator has just added to the server lines.
     pub fn expects_data_of(&self, sid: i64, verifier: &JointVerifier) -> bool {
         let MemberState { condition, voters, config_version, .. } = &self.state;
         let adds = |v: &QuorumVerifier| {

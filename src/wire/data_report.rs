@@ -72,10 +72,10 @@ pub(crate) struct DataReport {
     pub waives: bool,
     /// The next epoch must be greater than this.
     pub epoch_floor: i64,
-    /// The sender is recovering, but supports a candidate that has data.
+    /// The sender is joining, and the rules for a joining voter let its vote count now.
     pub may_vote_while_joining: bool,
-    /// The version of a membership in the sender's data that is later than the one in its vote, so
-    /// that it abstains; otherwise 0.
+    /// If the sender abstains because its membership is outdated: the version of the later one in
+    /// its data. Otherwise 0.
     pub outdated_below: i64,
     /// No quorum has connected to the leader in the vote yet, as far as the sender knows. `None`
     /// from releases up to 0.7.0.

@@ -1,7 +1,9 @@
-//! The rules for an empty voter of which no peer that it has reached expects data. As far as they
-//! know, it has forgotten nothing, so it may elect a voter that has the data. Quorums of edited
-//! server lines need not intersect, however, so it also goes by what it has seen of the servers
-//! that have data.
+//! The rules for a *joining* voter: an empty one that has found a voter with data, but no peer that
+//! expects data of it. As far as those peers know, it has forgotten nothing, so it may help to
+//! elect a voter that has the data.
+//!
+//! The members may still run with earlier server lines that lack this voter, and their quorum need
+//! not intersect one of the new lines. So this voter also keeps track of what it sees of them.
 
 use super::{Peer, Recovery};
 use crate::quorum::verifier::JointVerifier;
@@ -12,16 +14,17 @@ use crate::wire::identity::EnsembleId;
 /// For how long a voter that has not answered may still have a leader, ms.
 pub(super) const ANSWER_MS: i64 = 3_000;
 
-/// A listed server that has a committed ensemble ID, as an empty server sees it.
+/// What an empty server knows about a peer that it has reached, and that has a committed ensemble
+/// ID.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerWithData {
     pub id: EnsembleId,
-    /// Its server lines have this server, at this address.
+    /// The peer's server lines have this server, at this address.
     pub lists_us: bool,
-    /// A quorum has connected to its leader, or it has only sent a notice. Until then, a candidate
-    /// may need this server's vote.
+    /// A quorum has connected to the peer's leader, or the peer has sent only a notice, which does
+    /// not say. A mere candidate does not count, since it may need this server's vote.
     pub may_have_leader: bool,
-    /// The last zxid that it has logged as such a leader's follower; otherwise 0.
+    /// The last zxid that the peer has logged, if it follows such a leader; otherwise 0.
     pub followed_to: i64,
     /// Monotonic ms.
     pub heard_at: i64,
@@ -40,7 +43,8 @@ impl Recovery {
         }
     }
 
-    /// The holders that lack this server's line. They speak only when they are asked.
+    /// The peers with data that have no line for this server. They send it a vote only in answer to
+    /// its own, so it has to repeat that to learn whether they still have a leader.
     pub fn peers_to_ask(&self) -> Vec<i64> {
         self.peers_with_data.iter().filter(|(_, it)| !it.lists_us).map(|(sid, _)| *sid).collect()
     }
@@ -63,7 +67,9 @@ impl Recovery {
         self.is(Condition::Replaced) && self.state.no_data_expected
     }
 
-    /// It would help to elect a second leader while a voter still has one under other server lines.
+    /// Whether this member is joining, and its vote may count now. That takes a peer that lists it,
+    /// and has all that a follower under other lines has logged. And no voter may still have a
+    /// leader under other lines, or this vote could elect a second one.
     pub(super) fn may_vote_while_joining(&self, verifier: &JointVerifier) -> bool {
         let has_data = |peer: &Peer| match peer.report {
             Some(it) => {
@@ -76,7 +82,8 @@ impl Recovery {
         let may_serve_apart = |sid: i64| match self.peers_with_data.get(&sid) {
             Some(peer) => !peer.lists_us && peer.may_have_leader && is_recent(peer.heard_at),
             None if sid == self.my_id || self.peers.contains_key(&sid) => false,
-            // It may be further away than the others.
+            // This voter has not answered yet, perhaps only because it is further away than the
+            // others.
             None => self.first_reached_at.is_some_and(is_recent),
         };
         self.is_joining()
@@ -84,8 +91,9 @@ impl Recovery {
             && !verifier.voters().into_iter().any(may_serve_apart)
     }
 
-    /// Whether this member may take a role under the winner of an election. A joining one supports
-    /// the best candidate that it hears in time, and better ones may be paused or far away.
+    /// Whether this member may take a role under the winner of an election. A joining member
+    /// rejects a winner that is empty, or lacks what a follower under other lines has logged. Such
+    /// a server can win if the better candidates are paused or far away.
     pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
         if !self.is_joining() || self.waiver(verifier).is_some() {
             return true;

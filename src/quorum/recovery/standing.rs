@@ -18,22 +18,24 @@ pub(crate) enum Waiver {
 /// A voter's part in an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Its membership is earlier than the one in its data. The voters of the later one may be
-    /// serving, and a quorum of the earlier one need not include any of them.
+    /// The voter's membership is earlier than the one in its data. The voters of the later one may
+    /// be serving, and a quorum of the earlier one need not include any of them.
     Outdated,
     /// It holds all that it has acknowledged, or the operator has accepted the loss.
     Eligible,
     /// It is recovering, under a [`Waiver`].
     Waived,
-    /// It is empty, but not known to have forgotten anything: see [`super::joining`].
+    /// It is joining, and the rules of [`super::joining`] let its vote count.
     Joining,
-    /// It may have lost writes that it has acknowledged, or is joining and has to wait.
+    /// It is recovering: it may have lost writes that it has acknowledged, or is joining and may
+    /// not vote yet.
     Waiting,
 }
 
 impl Standing {
     pub fn of(report: &DataReport, waiver: Option<Waiver>) -> Self {
-        // A voter that is in every quorum of this membership need not be in those of the later one.
+        // Only the operator can waive this. A voter that is in every quorum of this membership need
+        // not be in those of the later one.
         if report.outdated_below != 0 && waiver != Some(Waiver::LossAccepted) {
             Self::Outdated
         } else if !report.condition.is_recovering() {
@@ -88,7 +90,7 @@ impl Recovery {
         self.abstention(verifier).is_some()
     }
 
-    /// The part of this member's report that decides its standing.
+    /// This member's data report, with only the fields that [`Standing::of`] reads.
     pub(super) fn own_report(&self, verifier: &JointVerifier) -> DataReport {
         DataReport {
             condition: self.state.condition,
@@ -98,7 +100,7 @@ impl Recovery {
         }
     }
 
-    /// Whether it is a voter of an earlier membership than its data has.
+    /// Whether this member is a voter of an outdated membership.
     pub fn is_outdated_voter(&self, verifier: &JointVerifier) -> bool {
         self.is_outdated && verifier.is_voter(self.my_id)
     }
@@ -110,7 +112,8 @@ impl Recovery {
         {
             return Some(Waiver::LossAccepted);
         }
-        // A sole voter is in every quorum of its own lines, which may lack this server.
+        // A peer's waiver counts only if it lists this server. Otherwise it is in every quorum of
+        // other lines, as a sole voter is.
         let peer_waives =
             self.reports().any(|(sid, report)| report.waives && !self.lacks_our_line(sid));
         (peer_waives || self.waives(verifier)).then_some(Waiver::InEveryQuorum)

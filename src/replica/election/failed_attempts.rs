@@ -19,8 +19,9 @@ impl Replica {
                 self.grow_deadlines(leading.started);
                 self.yield_candidacy(absence)
             }
-            // It has the longest log, so it would win again with the same links. Java takes up to a
-            // tick longer than its followers to start an election.
+            // A leader whose quorum has timed out has the longest log, so it would win again, with
+            // the same bad links. Without fast failover it stays out for a tick: a Java leader also
+            // takes up to that much longer than its followers to start an election.
             Role::Leading(leading) if is_unconfirmed || leading.core.has_timed_out() => {
                 self.yield_candidacy(self.settings.tick_ms)
             }

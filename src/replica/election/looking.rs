@@ -1,5 +1,5 @@
-//! The node without a leader: stepping down from a role in good order, and the election of the
-//! next one. Java: `QuorumPeer.run`.
+//! The replica without a leader: ends a role in good order, and runs the election for the next one.
+//! Java: `QuorumPeer.run`.
 
 use std::sync::Arc;
 
@@ -24,9 +24,9 @@ use crate::wire::election::{Abstention, Notification, ServerState};
 use crate::wire::peer_status::{PeerStatus, Phase};
 
 impl Replica {
-    /// Leaves the role: peers are let go, clients are held or let go, and when the log has nothing
-    /// left to do, an election starts. Nothing of the old role can arrive late: links have new
-    /// numbers, and the log is drained first (ZOOKEEPER-4712).
+    /// Ends the role: closes its links, holds or closes the client connections, and starts an
+    /// election once the log has completed its commands. No event of the old role can reach the
+    /// next, because link IDs are never reused, and the log is drained first (ZOOKEEPER-4712).
     pub(in crate::replica) fn step_down(&mut self, reason: &str, out: &mut Outputs) {
         assert!(self.settings.quorum.is_some(), "a standalone server steps down: {reason}");
         self.election.history.role_ended(reason);
@@ -84,8 +84,8 @@ impl Replica {
         }
     }
 
-    /// Whether a configuration makes a voter of an observer that kept no log: a voter has only what
-    /// it has on disk, and gets the rest anew.
+    /// Whether `config` makes this server a voter while it has unlogged transactions from its time
+    /// as an observer. It must then reload, since a voter may vote only with what is on its disk.
     fn must_forget_unlogged(&self, config: &QuorumConfig) -> bool {
         self.log.has_unlogged() && config.role_of(self.settings.my_id) == PeerRole::Participant
     }
@@ -109,8 +109,9 @@ impl Replica {
         }
     }
 
-    /// An observer waits a little: many may have lost the same master at once. So does a voter that
-    /// its leader does not take: it would come back as fast as it is refused.
+    /// Starts the election, after the delay that the ended role has set. An observer waits because
+    /// many may have lost the same master at once. A voter that its leader has rejected waits so
+    /// that it does not reconnect in a tight loop.
     pub(in crate::replica) fn look_soon(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         match &mut self.role {
             Role::Draining(draining) if draining.delay > 0 => {
@@ -184,7 +185,8 @@ impl Replica {
                     {
                         self.as_waiting_leader(|core, out| core.supporter_looks(from, out));
                     }
-                    // No server should join a leader on the word of one that suspects it.
+                    // The sender suspects the leader in its vote, so that vote must not lead others
+                    // to follow it.
                     if status.phase == Phase::Suspecting {
                         return;
                     }
@@ -217,7 +219,9 @@ impl Replica {
         self.step_election(event, cx, out);
     }
 
-    /// Precedes a leader's answer to the vote, which would send the peer back to it.
+    /// On a leader, handles the vote of a peer that looks for one. Call before the vote is
+    /// answered: if this leader has lost its quorum, it must step down instead of inviting the peer
+    /// back.
     fn on_peer_looking(&mut self, from: i64, vote: &Notification, cx: Cx<'_>, out: &mut Outputs) {
         let Role::Leading(leading) = &mut self.role else { return };
         if vote.leader == from {
@@ -226,7 +230,8 @@ impl Replica {
                 leading.core.discard_epoch_ack(from);
             }
         }
-        // The end of its link may arrive later, or be queued behind lost packets.
+        // The peer has left its link, although the close may arrive later, or be stuck behind lost
+        // packets.
         if let Some(link) = leading.core.link_of(from) {
             leading.core.review_answers(link, cx.now.mono, &mut leading.out);
         }
@@ -245,8 +250,8 @@ impl Replica {
         }
     }
 
-    /// Leader or follower of an established epoch, and about to serve: votes say so from now on
-    /// (ZOOKEEPER-1732).
+    /// Call when this server is about to serve in `epoch`, as the leader or a learner. From now on
+    /// its votes carry that epoch (ZOOKEEPER-1732).
     pub(in crate::replica) fn on_epoch_established(
         &mut self,
         epoch: i64,
@@ -328,8 +333,8 @@ impl Replica {
         }
     }
 
-    /// Another server's vote shows a later configuration. If memory has to be forgotten first, the
-    /// next vote brings it again.
+    /// Activates a later configuration from a peer's vote. If the tree has to be reloaded first, a
+    /// later vote brings that configuration again.
     fn on_newer_config(&mut self, config: QuorumConfig, cx: Cx<'_>, out: &mut Outputs) {
         if !self.must_forget_unlogged(&config) {
             self.activate(Arc::new(config), None, cx, out);
@@ -339,8 +344,8 @@ impl Replica {
         }
     }
 
-    /// Tells the leader, if this server is one, that it may have lost a voter; `hears` gives
-    /// whether it steps down for that.
+    /// On a leader, reports to the core that it may have lost a supporter. `hears` does that, and
+    /// returns whether the leader steps down.
     fn as_waiting_leader(
         &mut self,
         hears: impl FnOnce(&mut LeaderCore, &mut Vec<LeaderOutput>) -> bool,
@@ -378,7 +383,8 @@ impl Replica {
         out: &mut Outputs,
     ) {
         match state {
-            // Under a waiver, recovering members can agree before they hear a better candidate.
+            // An abstaining server must not lead. It can still win, if recovering members under a
+            // waiver agree before they hear a better candidate.
             ServerState::Leading if self.recovery.abstains(&self.membership.verifier()) => {
                 self.drain(Draining { delay: BACKOFF_MS, ..Draining::default() }, out);
             }

@@ -15,7 +15,8 @@ use crate::wire::peer_status::{PeerStatus, Phase, SyncStatus};
 impl Replica {
     /// Call after each batch.
     pub(in crate::replica) fn update_election_cost(&mut self) {
-        // No connection is held across an election that a reconfiguration in flight survives.
+        // An election costs more during a reconfiguration: if that survives it, all held
+        // connections are closed.
         let drops_clients =
             self.membership.is_changing_in(self.epochs.current()) && self.role_serves();
         let Some(Failover { timeouts, disk, connectivity, .. }) = &mut self.failover else {
@@ -31,7 +32,8 @@ impl Replica {
         }
     }
 
-    /// Whether the role has timed out and its lease has expired.
+    /// Whether the role has timed out and its lease has expired. This server then keeps its role,
+    /// but rejects new clients.
     pub(crate) fn is_partitioned(&self, cx: Cx<'_>) -> bool {
         self.has_lost_lease(cx) && self.suspicion().is_some()
     }
@@ -80,8 +82,9 @@ impl Replica {
         }
     }
 
-    /// Without an election connection, a leader cannot report that it has no quorum. The age of
-    /// this server's lease suggests that too, but also grows in a pause of all servers.
+    /// Whether this follower concludes from an old lease that its leader has no quorum. It does so
+    /// only without an election connection, on which the leader would report that, because a lease
+    /// also ages in a pause of all servers.
     fn infers_no_quorum(&self) -> bool {
         let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
             return false;
@@ -90,8 +93,9 @@ impl Replica {
             && self.election.unreachable().iter().any(|(sid, _)| *sid == f.leader)
     }
 
-    /// A follower's status shows that it runs, but not that its link carries the sync. Without
-    /// another candidate, an election would only restart that sync.
+    /// Whether this leader should stop counting a follower whose sync has stalled. The follower's
+    /// status shows that it runs, but not that its link works. It is still counted if there is no
+    /// other candidate, since an election would only restart the same sync.
     fn has_stalled_sync(&self, sid: i64) -> bool {
         let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
             return false;
@@ -159,7 +163,8 @@ impl Replica {
         let Some(failover) = &mut self.failover else { return };
         if !failover.is_legacy(to) {
             let mut status = failover.connectivity.next_status(to, &failover.timeouts);
-            // A peer that has not heard from the legacy voter must not exclude this server.
+            // With a legacy voter, this server uses no exclusion. A peer that has not heard of that
+            // voter yet still does, and must not exclude this server.
             status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
             status.yields &= has_fast_failover;
             status.wants_reply &= has_fast_failover;
@@ -195,11 +200,12 @@ impl Replica {
             && vote.state == ServerState::Looking
             && self.membership.verifier().is_voter(from)
         {
-            // Replies that a partition has delayed can extend the timeout up to `syncLimit`.
+            // Waiting for the timeout could take up to `syncLimit`, since replies that a partition
+            // has delayed raise the measured latency.
             self.leave("Not sufficient followers synced: a later epoch has begun", out);
         } else if vote.state == ServerState::Leading
             && self.failover.as_ref().is_some_and(|f| f.connectivity.can_lead(from, &f.timeouts))
-            // A server that may replace its data needs a quorum's word on who leads.
+            // Following may replace the data of any other server, so that needs a quorum's votes.
             && self.recovery.is(Condition::Intact)
             && !self.abstains(cx)
         {
@@ -269,8 +275,9 @@ impl Replica {
         has_failed.then(|| reason.into())
     }
 
-    /// A local session ends with its connection, which may not outlast the setup of a new link. So
-    /// under a working leader, the link gets `syncLimit`, as in Java.
+    /// Whether a follower keeps a silent link although it has timed out. A local session ends with
+    /// its connection, which may not outlast the setup of a new link. So while the leader has a
+    /// quorum, the link gets `syncLimit`, as in Java.
     fn keeps_link_for_local_sessions(&self) -> bool {
         let (Role::Following(f), Some(failover)) = (&self.role, &self.failover) else {
             return false;

@@ -52,8 +52,8 @@ impl Replica {
         }
     }
 
-    /// Processes a vote's report. This precedes the vote itself, so that a replaced disk never
-    /// supports the peer that knows about it.
+    /// Processes the data report in a vote. Call before the vote is counted: an empty server must
+    /// learn that the sender expects data of it before it can support that sender.
     pub(super) fn on_report(
         &mut self,
         from: i64,
@@ -71,8 +71,9 @@ impl Replica {
         if verifier.is_voter(from) {
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
         }
-        // A joiner may need the vote of a server that has missed its addition. A voter that counts
-        // need not wait for that joiner: its own quorum can elect a leader.
+        // This server may have missed the addition of a joiner that needs its vote. It adopts the
+        // proposal from a voter, or from any peer if its own vote does not count now. Otherwise it
+        // ignores a joiner's, since the present voters can elect a leader without that.
         let has_vote = verifier.is_voter(my_id) && !self.recovery.is_outdated_voter(&verifier);
         if let Some(text) = proposal.filter(|_| verifier.is_voter(from) || !has_vote)
             && self.grace_has_passed(cx)
@@ -160,7 +161,8 @@ impl Replica {
         self.membership.overrides_files = false;
         let remembered = self.recovery.state().voters.clone();
         self.recovery.serving(self.membership.committed(), self.epochs.current());
-        // In a rolling edit, a new voter acknowledges nothing until the leader has its line.
+        // While the server lines are edited one server at a time, a new voter acknowledges nothing
+        // until the leader has its line. So no data is expected of it before.
         if let Role::Following(following) = &self.role
             && let Some(lines) = &following.leaders_lines
         {
@@ -192,7 +194,7 @@ impl Replica {
         voters.filter(|_| self.needs_votes())
     }
 
-    /// A follower has a leader, even if that leader's voters lack its line.
+    /// Whether this server lacks a leader. A follower has one, even if the voters lack its line.
     fn needs_votes(&self) -> bool {
         !matches!(self.role, Role::Following(_))
     }
