@@ -384,49 +384,60 @@ pub mod tls {
 }
 
 pub mod tools {
+    /// A function that runs a command with the arguments that follow its name.
+    macro_rules! command {
+        ($name:ident, $($path:ident)::+) => {
+            pub fn $name(arguments: &[String]) -> std::process::ExitCode {
+                crate::tools::commands::$($path)::+.main(arguments)
+            }
+        };
+    }
+
     pub mod bench {
         pub use crate::bench::main;
     }
 
     pub mod check {
-        pub use crate::tools::commands::check::run;
+        command!(run, check::SUBCOMMAND);
     }
 
     pub mod compare {
-        pub use crate::tools::commands::snapshots::compare::run;
+        command!(run, snapshots::compare::SUBCOMMAND);
     }
 
     pub mod digest {
-        pub use crate::tools::commands::digest::run;
+        command!(run, digest::SUBCOMMAND);
     }
 
     pub mod four_letter_word {
-        pub use crate::tools::commands::four_letter_word::run;
+        command!(run, four_letter_word::SUBCOMMAND);
         pub use crate::tools::remote::four_letter_word::ask;
     }
 
     pub mod install {
-        pub use crate::tools::commands::install::run;
+        command!(run, install::SUBCOMMAND);
     }
 
     pub mod purge {
-        pub use crate::tools::commands::purge::{announcement, run};
+        pub use crate::tools::commands::purge::announcement;
+        command!(run, purge::SUBCOMMAND);
     }
 
     pub mod recover {
-        pub use crate::tools::commands::recover::run;
+        command!(run, recover::SUBCOMMAND);
     }
 
     pub mod set_aside {
-        pub use crate::tools::commands::set_aside::run;
+        command!(run, set_aside::SUBCOMMAND);
     }
 
     pub mod settings {
-        pub use crate::tools::commands::settings::run;
+        command!(run, settings::SUBCOMMAND);
     }
 
     pub mod snapshots {
-        pub use crate::tools::commands::snapshots::{run, run_summary};
+        command!(run, snapshots::SUBCOMMAND);
+        command!(run_summary, snapshots::SUMMARY_SUBCOMMAND);
     }
 
     pub mod status {
@@ -435,7 +446,7 @@ pub mod tools {
     }
 
     pub mod txn_log {
-        pub use crate::tools::commands::txn_log::run;
+        command!(run, txn_log::SUBCOMMAND);
     }
 }
 

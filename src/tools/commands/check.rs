@@ -50,7 +50,7 @@ struct Report {
     acls: Option<access::Acls>,
 }
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "check",
     summary: "check whether a server would start",
     forms: &["[-Dname=value...] [CONFIG]"],
@@ -69,11 +69,6 @@ configuration.",
     },
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `check`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn check(arguments: &[String]) -> Report {
     let load = environment::loader(arguments);

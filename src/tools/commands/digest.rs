@@ -12,7 +12,7 @@ use crate::tools::console::input_files;
 use crate::tools::console::password::prompt;
 use crate::tools::console::stdout::print;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "digest",
     summary: "hash a password for a digest ACL",
     forms: &["USER[:PASSWORD]..."],
@@ -26,11 +26,6 @@ unless SERVER_JVMFLAGS or JVMFLAGS sets
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `digest`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let users = &arguments.operands;

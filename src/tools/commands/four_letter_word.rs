@@ -12,7 +12,7 @@ use crate::client::security::Security;
 use crate::config::Address;
 use crate::tools::remote::four_letter_word::{ask, named_server};
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "4lw",
     summary: "send a four-letter word to a server",
     forms: &["HOST PORT WORD [true]", "--server HOST:PORT WORD [true]"],
@@ -25,11 +25,6 @@ using the zookeeper.ssl.* system properties in CLIENT_JVMFLAGS and JVMFLAGS.",
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `4lw`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let mut arguments = arguments.clone();

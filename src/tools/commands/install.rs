@@ -10,7 +10,7 @@ use crate::tools::host::owner;
 use crate::tools::operations::installation::{adopt, install};
 use crate::tools::operations::migration;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "install",
     summary: "install the program, scripts and manual",
     forms: &["[--adopt JAVA_DIR] DIRECTORY"],
@@ -29,11 +29,6 @@ a server is running.",
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `install`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let [directory] = arguments.exactly(["DIRECTORY"])?;

@@ -26,7 +26,7 @@ greater than or equal to 3";
 /// The least number of snapshots to keep.
 const MIN_COUNT: usize = 3;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "purge",
     summary: "delete old snapshots and transaction logs",
     forms: &["LOGDIR [SNAPDIR] -n COUNT"],
@@ -40,11 +40,6 @@ LOGDIR. Safe while the server is running.",
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `purge`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let (layout, count) = parse(arguments)?;

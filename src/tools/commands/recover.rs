@@ -23,7 +23,7 @@ use crate::tools::host::memory_guard::{self, Shortage};
 use crate::tools::operations::repair;
 use crate::tree::Values;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "recover",
     summary: "accept data loss so that a server serves again",
     forms: &["[--dry-run] [CONFIG]", "[--dry-run] -Dname=value... [CONFIG]"],
@@ -83,11 +83,6 @@ impl fmt::Display for RecoverError {
             ),
         }
     }
-}
-
-/// Runs the command with the arguments that follow `recover`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {

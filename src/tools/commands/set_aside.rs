@@ -13,7 +13,7 @@ use crate::tools::host::data_dirs::{self, DataDirError, DataDirs};
 use crate::tools::host::environment;
 use crate::tools::host::owner::Writer;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "set-aside",
     summary: "list or delete set-aside files",
     forms: &["list|remove [CONFIG]", "list|remove -Dname=value... [CONFIG]"],
@@ -29,11 +29,6 @@ running. CONFIG defaults to the installed configuration.",
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `set-aside`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let arguments = environment::with_config_at(arguments, 1)?;

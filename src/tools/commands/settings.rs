@@ -10,7 +10,7 @@ use crate::config::{is_slip, table};
 use crate::tools::console::stdout::print;
 use crate::tools::host::environment;
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "setting",
     summary: "print settings as the server reads them",
     forms: &["[-Dname=value...] [CONFIG] KEY..."],
@@ -24,11 +24,6 @@ setting has no value. Errors in the configuration are not reported: use
     run: execute,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `setting`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
 
 /// Ignores configuration errors: the scripts must still be able to stop a running server.
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {

@@ -21,7 +21,7 @@ use crate::tools::console::stdout::print;
 use crate::tools::host::memory_guard;
 use crate::tree::{DataTree, NodeId, TreeOptions, Values, Znode};
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot",
     summary: "print the contents of a snapshot",
     forms: &["[-d|-json] FILE"],
@@ -37,7 +37,7 @@ Prints the znodes and sessions in a snapshot file, which may be compressed.",
     ..Subcommand::DEFAULT
 };
 
-pub(super) const SUMMARY_SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUMMARY_SUBCOMMAND: Subcommand = Subcommand {
     name: "snapshot-summary",
     summary: "print subtree sizes from a snapshot",
     forms: &["FILE ZNODE DEPTH"],
@@ -50,16 +50,6 @@ and a DEPTH of 0 for all levels.",
     run: execute_summary,
     ..Subcommand::DEFAULT
 };
-
-/// Runs the command with the arguments that follow `snapshot`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
-
-/// Runs the command with the arguments that follow `snapshot-summary`.
-pub fn run_summary(arguments: &[String]) -> ExitCode {
-    SUMMARY_SUBCOMMAND.main(arguments)
-}
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let [file] = arguments.exactly(["FILE"])?;

@@ -15,7 +15,7 @@ use crate::storage::log_reader::{Frame, FrameError, Frames, HEADER};
 use crate::tools::host::owner;
 use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
 
-pub(super) const SUBCOMMAND: Subcommand = Subcommand {
+pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "txnlog",
     summary: "print, repair or truncate a transaction log",
     forms: &["[OPTIONS] FILE...", "-r [-v] [-y] FILE", "-c -z ZXID FILE"],
@@ -49,11 +49,6 @@ struct Options {
     yes: bool,
     /// The last zxid to keep, with `--chop`.
     zxid: Option<i64>,
-}
-
-/// Runs the command with the arguments that follow `txnlog`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {

@@ -64,11 +64,6 @@ impl Options {
     }
 }
 
-/// Runs the command with the arguments that follow `snapshot-compare`.
-pub fn run(arguments: &[String]) -> ExitCode {
-    SUBCOMMAND.main(arguments)
-}
-
 fn compare_files(options: &Options) -> ExitCode {
     print(|out| {
         writeln!(out, "Successfully parsed options!")?;
