@@ -1,4 +1,4 @@
-//! A node whose disk, peers and clients are this test.
+//! Tests a replica, for which each test plays the disk, the peers and the clients.
 
 mod digests;
 mod missing_votes;
@@ -118,7 +118,7 @@ impl Bench {
         }
     }
 
-    /// The log has done all it was told.
+    /// Reports every log command so far as durable.
     fn log_done(&mut self) {
         self.step(Event::LogDone { token: self.replica().log.last_token() });
     }
@@ -206,7 +206,7 @@ impl Bench {
         packets
     }
 
-    /// A client brings its session.
+    /// A client resumes its session.
     fn reopen(&mut self) -> Vec<ToIo> {
         self.greet(0x1_0000_0000_0005)
     }
@@ -265,7 +265,7 @@ fn txn(zxid: i64, txn: Txn) -> Vec<u8> {
     TxnRecord { header, txn, digest: None }.to_bytes()
 }
 
-/// An observer that is in step and has one transaction, in memory.
+/// A synced observer with one transaction, in memory only.
 fn observer() -> (Bench, LinkId) {
     let mut bench = Bench::new(2, &config("observer", 0));
     bench.vote(1, ServerState::Leading, None);
@@ -305,7 +305,7 @@ fn an_observer_without_a_log_that_becomes_a_voter_has_what_its_disk_has() {
     assert!(bench.reload_ordered());
     bench.reloaded();
     let link = bench.connect();
-    // Of an epoch that it had accepted as an observer.
+    // It joins as a follower, with the epoch that it had accepted as an observer.
     assert_eq!(
         bench.sent(link),
         [(packet::FOLLOWERINFO, epoch_start(EPOCH)), (packet::ACKEPOCH, 0)]
@@ -329,7 +329,7 @@ fn an_observer_without_a_log_learns_in_an_election_that_it_votes() {
     assert_eq!(bench.voted_for(), 0);
 }
 
-/// Java's leaders leave a voter outside that has accepted a later epoch, until the next election.
+/// A Java leader rejects a voter that has accepted a later epoch, until the next election.
 #[test]
 fn a_voter_that_its_leader_does_not_take_comes_back_after_a_pause() {
     let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
@@ -367,7 +367,7 @@ fn a_former_leader_sends_no_vote_until_its_log_is_flushed() {
     assert_eq!(states_sent(&mut bench), [ServerState::Leading; 2]);
 }
 
-/// A leader that a reconfiguration replaces is gone as soon as it has said so.
+/// A leader that a reconfiguration replaces closes its links right after that commit.
 #[test]
 fn what_is_committed_is_told_before_clients_are_let_go() {
     let (mut bench, link) = observer();
@@ -404,7 +404,7 @@ fn a_session_is_not_judged_before_there_is_somebody_to_judge_it() {
     assert_eq!(bench.sent(link), []);
 }
 
-/// Server 1 leads alone, or is alone.
+/// Server 1 leads as the sole voter, or is standalone if `change` says so.
 fn leader(change: impl FnOnce(&mut ReplicaSettings)) -> Bench {
     let mut bench = Bench::with(1, &config("observer", 0), change);
     while matches!(&bench.replica().role, Role::Leading(l) if l.authority.is_none()) {
@@ -416,7 +416,7 @@ fn leader(change: impl FnOnce(&mut ReplicaSettings)) -> Bench {
 
 const LEARNER: LinkId = 1;
 
-/// A Java observer has come whose log ends at `last`.
+/// Connects a Java observer whose log ends at `last`.
 fn with_java_observer(mut bench: Bench, last: i64) -> Bench {
     bench.step(Event::LearnerConnected { link: LEARNER });
     let info = LearnerInfo {
@@ -431,7 +431,7 @@ fn with_java_observer(mut bench: Bench, last: i64) -> Bench {
     bench
 }
 
-/// A Java observer that hears of NEWLEADER first ends its process.
+/// A Java observer exits if NEWLEADER arrives without a sync.
 #[test]
 fn a_learner_that_has_to_wait_is_sent_away_before_it_hears_anything() {
     let mut bench = with_java_observer(leader(|settings| settings.sync_limits.diffs = 0), 0);
@@ -439,7 +439,7 @@ fn a_learner_that_has_to_wait_is_sent_away_before_it_hears_anything() {
     assert!(matches!(told[0], LinkCommand::Close), "{told:?}");
 }
 
-/// A Java learner replays at its next start what in its log is later than its snapshot.
+/// At its next start, a Java learner replays what its log has beyond its snapshot.
 #[test]
 fn the_snapshot_for_a_java_learner_is_not_earlier_than_its_log() {
     for (last, expected) in [(EPOCH << 32 | 9, EPOCH << 32 | 9), (-1, 0)] {
@@ -450,7 +450,7 @@ fn the_snapshot_for_a_java_learner_is_not_earlier_than_its_log() {
     }
 }
 
-/// A client's request; its number is that of its slot, too.
+/// A client's request, whose slot has the same number as its xid.
 fn ask(session: i64, xid: i32, op: i32, body: Vec<u8>) -> IoEvent {
     let (slot, body, caller) = (xid as u32, body.into(), Caller::default());
     IoEvent::Request(ClientRequest { conn: CONN, slot, session, xid, op, body, caller })
@@ -530,7 +530,7 @@ fn ephemerals_without_a_session_go() {
     assert_eq!(sequencer.sessions.expire(NOW.mono + settings.tick_ms), [9]);
 }
 
-/// An observer with a client: its session, too.
+/// An observer with a client. Also returns its link to the leader, and the client's session.
 fn observer_with_client() -> (Bench, LinkId, i64) {
     let (mut bench, link) = observer();
     let session = 0x1_0000_0000_0005;
@@ -569,7 +569,7 @@ fn a_connection_waits_for_the_answer_to_its_own_revalidation() {
     assert!(bench.told().iter().any(|m| matches!(m, ToIo::Close { conn: ConnId(1), .. })));
 }
 
-/// A leader of Java's commits nothing any more once it has answered such a one.
+/// A Java leader stops committing once it has answered an undecodable write.
 #[test]
 fn a_write_that_cannot_be_read_is_refused_in_its_turn_and_not_passed_on() {
     let (mut bench, link, session) = observer_with_client();
@@ -639,7 +639,7 @@ fn who_is_appointed_to_lead_does_not_wait_for_a_voter_that_looks_again() {
     let appointed = 2i64.to_be_bytes();
     bench.hear(link, QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, FIRST, appointed));
     bench.log_done();
-    // Java's servers make their links anew for each configuration; and 3 has no vote any more.
+    // Java servers reconnect for each new configuration, and server 3 is no longer a voter.
     bench.step(Event::PeerDisconnected { sid: 1 });
     bench.vote(3, ServerState::Looking, None);
     assert!(matches!(bench.replica().role, Role::Leading(_)));
@@ -732,7 +732,7 @@ fn many_sessions_expire_over_several_immediate_ticks() {
     assert_eq!(expired, [64, 128, 150]);
 }
 
-/// It may be needed for the epoch of a leader that has all that it has.
+/// A leader that has all of this server's log may need it for the quorum of its epoch.
 #[test]
 fn who_needs_a_snapshot_says_so_until_it_has_one() {
     let three = config("participant", 0).replace("version", "server.3=h3:1:2\nversion");
@@ -772,7 +772,7 @@ fn a_tree_is_not_given_up_for_a_snapshot_while_a_repair_may_be_incomplete() {
     }
 }
 
-/// So whoever has the newest snapshot and the newest log has everything.
+/// The newest snapshot and the newest log then hold the whole history.
 #[test]
 fn a_snapshot_ends_where_the_log_goes_on_in_a_new_file() {
     let roles: [fn(&mut ReplicaSettings); 2] = [|_| {}, |settings| settings.quorum = None];
@@ -837,7 +837,7 @@ fn a_snapshot_for_somebody_waits_for_the_one_under_way() {
     assert!(begun_by(wanted().0));
     assert!(!begun_by(wanted().0));
     assert!(begun_by(Event::SnapshotDone { zxid: 0 }));
-    // What a server has that does not serve may never be committed.
+    // A server that does not serve may have transactions that will never be committed.
     let mut looking = Bench::new(1, &config("participant", 0));
     let (event, waits) = wanted();
     looking.step(event);

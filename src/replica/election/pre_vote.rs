@@ -205,7 +205,8 @@ impl Replica {
             self.leave("Not sufficient followers synced: a later epoch has begun", out);
         } else if vote.state == ServerState::Leading
             && self.failover.as_ref().is_some_and(|f| f.connectivity.can_lead(from, &f.timeouts))
-            // Following may replace the data of any other server, so that needs a quorum's votes.
+            // A server that is not intact, or abstains, may lose its data to the leader that it
+            // follows, so it needs a quorum's votes.
             && self.recovery.is(Condition::Intact)
             && !self.abstains(cx)
         {

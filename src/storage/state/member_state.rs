@@ -82,7 +82,7 @@ pub struct MemberState {
     /// with the server lines to tell whether the data is a copy from another host.
     pub(crate) served: String,
     /// This member has served alone, so it may have acknowledged writes that no other member has.
-    /// Cleared when it serves with a quorum, or another program has served since.
+    /// Cleared when it serves with peers, or another program has served since.
     pub(crate) served_alone: bool,
     /// The version of the last reconfiguration that this member has proposed as the leader. By Zab,
     /// every leader of that membership has the writes that it had served alone until then. Reset to
