@@ -17,7 +17,7 @@ from harness import corruption, histories, log_files, operator_commands, release
 from harness.corruption import NO_QUORUM, current_log
 from harness.model import runbooks
 from harness.model.generator import Step
-from harness.model.runbooks import LOGS, SNAPSHOTS, Hosts, Layout
+from harness.model.runbooks import LOGS, SNAPSHOTS, Hosts, Layout, without
 from harness.model.writer import Writer, log_in
 
 TIMEOUT = 60
@@ -82,6 +82,7 @@ class Executor:
         self.backups: dict[str, set[str]] = {}
         self.serial = itertools.count()
         self.writer: Writer | None = None
+        self.stall = STALL
         # The indexes of the current step, and of the checks that passed only late or with help.
         self.step = 0
         self.stalled: set[int] = set()
@@ -105,7 +106,7 @@ class Executor:
         start = time.monotonic()
         getattr(self, step[0])(*step[1:])
         seconds = time.monotonic() - start
-        if step[0] in CHECKS and seconds > STALL:
+        if step[0] in CHECKS and seconds > self.stall:
             print(f"# That took {seconds:.0f} s")
             self._print_logs()
             self.stalled.add(self.step)
@@ -147,10 +148,10 @@ class Executor:
     def kill(self, hosts: Hosts) -> None:
         self._signal(hosts, signal.SIGKILL)
 
-    def let_join(self, host: int) -> None:
+    def let_join(self, host: int, seconds: int = JOIN_TIMEOUT) -> None:
         """During a rolling edit, whether a member can join depends on which one leads."""
         with contextlib.suppress(AssertionError):
-            zk.wait_for("the member to join", self.running[host].mode, JOIN_TIMEOUT, every=0.1)
+            zk.wait_for("the member to join", self.running[host].mode, seconds, every=0.1)
 
     def _signal(self, hosts: Hosts, number: int) -> None:
         processes = [self.running.pop(host).process for host in hosts]
@@ -307,7 +308,7 @@ class Executor:
         self.behind.clear()
         hosts = self._await_service(exception == runbooks.OLD_LINES_REMAIN)
         if excused := self.running.keys() - hosts:
-            print(f"# Hosts {sorted(excused)} lack the leader's line")
+            print(f"# Hosts {sorted(excused)} need not serve yet")
         for host, names in self._write_and_read(hosts).items():
             self.kept |= names & self.uncertain
             if lost := self.kept - names:
@@ -319,9 +320,13 @@ class Executor:
     def _await_service(self, has_old_lines: bool) -> Hosts:
         """Returns the hosts that must serve."""
 
+        def can_follow(host: int, leader: int) -> bool:
+            sees_quorum = Layout(self.peers[host], []).is_quorum(without(self.running, [host]))
+            return leader in self.peers[host] and (host in self.peers[leader] or sees_quorum)
+
         def followers_of_leader() -> Hosts:
             leader = next((h for h, it in self.running.items() if self._mode(it) == "leader"), None)
-            hosts = [host for host in self.running if leader in self.peers[host]]
+            hosts = [host for host in self.running if leader and can_follow(host, leader)]
             return hosts if all(self._mode(self.running[host]) for host in hosts) else []
 
         if has_old_lines:

@@ -11,6 +11,9 @@ from harness.model import runbooks
 from harness.model.generator import Step
 from harness.model.runbooks import EVERYTHING, OLD_LINES_REMAIN, RECONFIG, Hosts, Layout, without
 
+# Seconds for a new voter to copy the data, where the check need not have waited for it.
+SYNC_TIMEOUT = 15
+
 
 def generate(seed: int) -> list[Step]:
     source = random.Random(seed)
@@ -170,6 +173,8 @@ class LiveChanges(runbooks.Generator):
             self.emit("let_join", order[0])
             self.start_empty([new], layout)
         self.emit("check", *([] if RECONFIG in self.options else [OLD_LINES_REMAIN]))
+        if self.dead:
+            self.emit("let_join", new, SYNC_TIMEOUT)
         self.change_to(layout, order[1:], OLD_LINES_REMAIN)
 
     def remove(self, host: int) -> None:

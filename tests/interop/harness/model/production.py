@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 
 from harness import zk
-from harness.model.executor import Executor
+from harness.model.executor import STALL, Executor
 from harness.model.generator import Step
 from harness.model.runbooks import Hosts
 from harness.model.verdicts import Finding, Run, Trouble
@@ -77,7 +77,11 @@ class ProductionExecutor(Executor):
         super()._perform_step(step)
         if step[0] == "start":
             self._announce([*self._known_hosts, *step[1]])
+        elif step[0] == "delete":
+            # The leader must send all data to each of these hosts.
+            self.stall = STALL * len(step[1])
         elif step[0] == "check":
+            self.stall = STALL
             self._ask_bystanders()
             self._announce(list(self.running))
         if self._slow_host and (found := self.bystanders.disturbances):

@@ -19,8 +19,9 @@ PROCEDURES = 3
 QUORUM_LOST_DATA = "a quorum has lost data"
 DIRECTORY_MISSING = "a separate directory is missing"
 EXCEPTIONS = (QUORUM_LOST_DATA, DIRECTORY_MISSING)
-# As with Java, a member cannot follow a leader that its server lines lack. So if an added voter is
-# elected during the rolling restart, the members with the old lines serve only after their turn.
+# Two servers may stay out until the rolling restart that adds a voter has gone further: a member
+# that lacks the leader's line, and the new voter if the leader lacks its line and the others alone
+# are no quorum of the new lines. Java's cannot join such a leader either.
 OLD_LINES_REMAIN = "some members lack the line of the new voter"
 
 # File name patterns. Only EVERYTHING includes IronKeeper's state files.
