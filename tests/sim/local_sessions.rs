@@ -100,8 +100,7 @@ fn an_observer_master_does_not_wait_for_a_failed_leader() {
 /// It has the longest log and wins, but the next leader truncates that log.
 #[test]
 fn they_survive_a_failed_candidacy_of_their_server() {
-    // The large writes of 40 clients make each history slow.
-    for seed in 0..SEEDS / 2 {
+    for seed in 0..SEEDS {
         let mut world = healthy(seed, |knobs| {
             knobs.observers = 0;
             knobs.local_sessions = true;
