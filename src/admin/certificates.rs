@@ -17,7 +17,7 @@ pub(super) fn refresh(context: &AdminContext) {
     }
     // Ports that share a keystore differ while one of them holds back a replacement.
     let identity = |it: &Certificate| (it.setting.clone(), it.valid.1, it.name.clone());
-    certificates.sort_by_key(|it| (identity(it), !it.is_required));
+    certificates.sort_by_key(identity);
     certificates.dedup_by_key(|it| identity(it));
     let mut history = context.history();
     history.certificates = certificates;
@@ -39,7 +39,7 @@ pub(super) fn blocks_connections(
 ) -> bool {
     let config = &context.config;
     let serves_tls = context.client_addresses().tls.is_some() || config.client_port_unification;
-    let mut expired = certificates.iter().filter(|own| own.is_required && own.has_expired(now));
+    let mut expired = certificates.iter().filter(|own| own.has_expired(now));
     expired.any(|own| match TlsFamily::split(&own.setting) {
         Some((prefix, _)) if prefix == TlsFamily::Clients.prefix() => serves_tls,
         Some(_) => config.distributed && config.ssl_quorum,

@@ -617,7 +617,7 @@ mod tests {
     fn certificate(days: i64) -> Vec<Certificate> {
         let (setting, name) = ("ssl.keyStore.location".to_owned(), "CN=zk1".to_owned());
         let valid = (-365 * 86_400, days * 86_400 + 5);
-        vec![Certificate { setting, name, valid, is_required: true }]
+        vec![Certificate { setting, name, valid }]
     }
 
     fn healthy() -> HealthSnapshot {

@@ -12,7 +12,8 @@ pub(crate) trait OwnNames: fmt::Debug + Send + Sync {
     fn as_server(&self, matches: &dyn Fn(&str) -> bool) -> bool;
     fn as_client(&self, matches: &dyn Fn(&str) -> bool) -> bool;
     /// Whether peers with other server lines, as behind NAT, could know this member as `host`.
-    fn may_include(&self, host: &str) -> bool;
+    /// `is_shared`: a peer's certificate has that name too.
+    fn may_include(&self, host: &str, is_shared: bool) -> bool;
     fn has_peers(&self) -> bool;
 }
 
@@ -25,9 +26,6 @@ pub struct Certificate {
     pub name: String,
     /// When it becomes valid and when it expires, in seconds since the Unix epoch.
     pub valid: (i64, i64),
-    /// Whether the chain is known to expire with it. Otherwise it is a CA that clients may trust,
-    /// and then its dates do not matter.
-    pub is_required: bool,
 }
 
 impl Certificate {
@@ -75,7 +73,7 @@ mod tests {
             (-1, -1, Some("has expired")),
         ] {
             let (setting, name, valid) = (String::new(), String::new(), (-days * DAY_SECONDS, 0));
-            let certificate = Certificate { setting, name, valid, is_required: true };
+            let certificate = Certificate { setting, name, valid };
             let warning = certificate.expiry_warning(-hours_left * HOUR);
             assert_eq!(warning.as_deref(), expected, "{days} {hours_left}");
         }

@@ -1,7 +1,7 @@
 //! Verifies a member's own certificate as its peers would if they had the same settings. Members
 //! keep their connections for weeks, so a bad renewal would otherwise show only in an election.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -25,13 +25,19 @@ pub(super) struct SelfCheck {
     pub peers: Arc<Peers>,
 }
 
-/// The subjects of the peers whose last handshake used another truststore entry than the one for
-/// this member's own certificate.
+/// What the last handshake of each peer has shown, by the subject of its certificate.
 #[derive(Debug, Default)]
-pub(super) struct Peers(Mutex<BTreeSet<Vec<u8>>>);
+pub(super) struct Peers(Mutex<BTreeMap<Vec<u8>, Peer>>);
+
+#[derive(Debug)]
+struct Peer {
+    /// It has used the same truststore entry as this member's own certificate does.
+    shares_trust: bool,
+    hosts: Vec<String>,
+}
 
 impl Peers {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Vec<u8>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Peer>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -40,10 +46,8 @@ impl Peers {
         let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(&der[..])).collect();
         let own = presented(&stores.keys, usage, &stores.trust);
         if let [Ok(own), Ok(peer)] = [own, &chain].map(|it| validate(it, usage, &stores.trust)) {
-            match own.last() == peer.last() {
-                true => self.lock().remove(peer[0].subject),
-                false => self.lock().insert(peer[0].subject.to_vec()),
-            };
+            let seen = Peer { shares_trust: own.last() == peer.last(), hosts: hosts(&peer[0]) };
+            self.lock().insert(peer[0].subject.to_vec(), seen);
         }
     }
 }
@@ -118,7 +122,7 @@ impl SelfCheck {
 
     /// Whether all members use the same truststore entry. Otherwise none needs to list its own.
     pub fn shares_trust(&self) -> bool {
-        self.peers.lock().is_empty()
+        self.peers.lock().values().all(|peer| peer.shares_trust)
     }
 
     pub fn has_peers(&self) -> bool {
@@ -178,9 +182,11 @@ impl SelfCheck {
         truststores: &[TrustStore],
         hosts: &[String],
     ) -> bool {
-        self.host_checks(keys, truststores).all(|(_, leaf)| {
-            hosts.iter().any(|host| self.names.may_include(host) && is_for(&leaf, host))
-        })
+        let is_shared = |host| self.peers.lock().values().any(|peer| peer.hosts.contains(host));
+        let usable = hosts.iter().filter(|host| self.names.may_include(host, is_shared(*host)));
+        let usable = Vec::from_iter(usable);
+        self.host_checks(keys, truststores)
+            .all(|(_, leaf)| usable.iter().any(|host| is_for(&leaf, host)))
     }
 
     /// Each usage for which peers verify the host, with its certificate.

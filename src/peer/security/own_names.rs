@@ -62,10 +62,14 @@ impl OwnNames for ListedNames {
         names_a_member || self.has_own(matches, self.reverse_lookup == Some(true))
     }
 
-    fn may_include(&self, host: &str) -> bool {
-        let is_local_peer =
-            |(id, at): &(i64, Address)| Some(*id) != self.own_id && is_loopback(&at.host);
-        !is_loopback(host) || self.lock().iter().any(is_local_peer)
+    fn may_include(&self, host: &str, is_shared: bool) -> bool {
+        let members = self.lock();
+        let mut peers = members.iter().filter(|(id, _)| Some(*id) != self.own_id);
+        if is_loopback(host) {
+            return peers.any(|(_, at)| is_loopback(&at.host));
+        }
+        // A shared name is one for clients, unless members have it with different ports.
+        !is_shared || peers.any(|(_, at)| at.host.eq_ignore_ascii_case(host))
     }
 
     fn has_peers(&self) -> bool {
@@ -87,8 +91,17 @@ mod tests {
             let members = vec![(1, Address::new("localhost", 1)), (2, Address::new(peer, 1))];
             let names =
                 ListedNames { own_id: Some(1), reverse_lookup: None, members: members.into() };
-            assert!(names.may_include("public.example"));
-            assert_eq!(["localhost", "::1"].map(|host| names.may_include(host)), [expected; 2]);
+            let included = ["localhost", "::1"].map(|host| names.may_include(host, false));
+            assert_eq!(included, [expected; 2]);
         }
+    }
+
+    #[test]
+    fn a_name_that_a_peer_has_too_counts_only_if_it_is_a_peers_host() {
+        let members = vec![(1, Address::new("10.0.0.1", 1)), (2, Address::new("nat.example", 2))];
+        let names = ListedNames { own_id: Some(1), reverse_lookup: None, members: members.into() };
+        assert!(names.may_include("public.example", false));
+        assert!(!names.may_include("clients.example", true));
+        assert!(names.may_include("nat.example", true));
     }
 }

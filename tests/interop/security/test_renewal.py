@@ -193,9 +193,9 @@ def test_a_ca_that_clients_may_not_need_has_no_expiry(lab, ca):
 
 @pytest.mark.parametrize(
     ("trusted", "expected"),
-    [("issuer", set()), ("root", {"expires", "expired"}), ("unknown", {"expires"})],
+    [("issuer", set()), ("root", {"expires", "expired"}), ("unknown", {"expires", "expired"})],
 )
-def test_an_expired_issuer_is_critical_only_if_clients_need_it(lab, ca, trusted, expected):
+def test_an_expired_issuer_is_critical_unless_it_is_in_the_truststore(lab, ca, trusted, expected):
     issuing = intermediate(ca, days=-1)
     file = install(lab.directory / "keys.pem", keystore(issuing, "leaf"), issuing.pem)
     server = standalone(lab, issuing if trusted == "issuer" else ca, file)[0]
@@ -225,6 +225,10 @@ FAULTS = {
     "no-intermediate": (lambda ca: keystore(intermediate(ca), "bad"), "unable to get local issuer"),
     "expired": (lambda ca: keystore(ca, "bad", days=-1), "certificate has expired"),
     "other-host": (lambda ca: keystore(ca, "bad", ""), "does not match this server's host"),
+    "shared-host": (
+        lambda ca: keystore(ca, "bad", "subjectAltName=DNS:clients.example"),
+        "does not match this server's host",
+    ),
 }
 
 
@@ -232,7 +236,7 @@ FAULTS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_certificate_that_peers_would_reject_is_held_back(lab, ca, long, fault):
     issue, cause = FAULTS[fault]
-    old, bad = keystore(ca, "old"), issue(ca)
+    old, bad = keystore(ca, "old", f"{HOSTS},DNS:clients.example"), issue(ca)
     cluster = members(lab, [old] * 3, [[ca.pem]] * 3)
     assert REJECTED not in check(cluster[1])
     for server in cluster.servers:
@@ -241,7 +245,7 @@ def test_a_certificate_that_peers_would_reject_is_held_back(lab, ca, long, fault
         wait_kept(server, election_port(server), old, HELD_BACK)
     report = check(cluster[1])
     # Without the old certificate, `check` cannot rule out that peers use another address.
-    assert (UNVERIFIED if fault == "other-host" else REJECTED) in report and cause in report
+    assert (UNVERIFIED if fault.endswith("-host") else REJECTED) in report and cause in report
     if long:
         zk.wait_for("the alert", lambda: ALERT in alerts(cluster[1]), every=1)
         assert cause in cluster.run("member", "list", code=None).stdout
