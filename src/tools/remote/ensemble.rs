@@ -256,7 +256,14 @@ impl Remote {
     /// the AdminServers use TLS.
     fn read<T>(&self, servers: &[Address], read: fn(&Session) -> Result<T>) -> Result<T> {
         if self.digest.is_some() && self.settings.admin_template.is_tls && !self.is_tls() {
-            match self.connect(servers, Login::Guest).and_then(|session| read(&session)) {
+            let session = match self.connect(servers, Login::Guest) {
+                // The digest scheme may be disabled, or have a provider that checks passwords.
+                Err(error) if error.kind == Kind::NotAuthorized => {
+                    self.connect(servers, Login::None)
+                }
+                session => session,
+            };
+            match session.and_then(|session| read(&session)) {
                 Err(error) if error.kind == Kind::NotAuthorized => {}
                 result => return result,
             }

@@ -378,6 +378,20 @@ def test_a_plaintext_client_port_gets_no_password_for_a_read_or_a_test_write(lab
     assert not is_logged(server, "ERROR")
 
 
+def test_a_plaintext_client_port_without_the_digest_scheme_gets_no_password(lab):
+    config = CONFIG | {"DigestAuthenticationProvider.enabled": "false"}
+    cluster = Cluster(lab, [zk.OURS], tls=True, config=config)
+    server, port = cluster[1], zk.free_port()
+    server.config |= {"clientPort": port, "clientPortAddress": server.host}
+    cluster.start().password_file.write_text(PASSPHRASE)
+    with wiretap(server, port) as (tap, sent):
+        options = ["--config", server.config_file(), "--server", f"{server.host}:{tap}"]
+        options += ["--admin", cluster.admin_url(server)]
+        options += ["--user", "super", "--password-file", cluster.password_file]
+        assert json.loads(run("member", "list", "--json", *options).stdout)["writes_commit"]
+    assert PASSPHRASE.encode() not in sent
+
+
 def test_member_list_sends_the_password_only_to_the_member_that_it_names(lab):
     cluster = Cluster(lab, [zk.OURS] * 2, config=CONFIG | ENFORCED)
     cluster.password_file.write_text(PASSPHRASE)
