@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 pub(crate) use self::joining::PeerWithData;
 use super::stored_membership::outdated_below;
 use super::verifier::{JointVerifier, QuorumVerifier};
+use crate::base::log_limiter::LogLimiter;
 use crate::config::QuorumConfig;
 use crate::storage::MemberState;
 use crate::tree::DataTree;
@@ -74,6 +75,9 @@ pub(crate) struct Recovery {
     is_outdated: bool,
     /// When the last review began, monotonic ms.
     reviewed_at: i64,
+    /// Each change of the alert is logged and saved. It has the peers' zxids, which keep changing
+    /// while they serve under other server lines.
+    alert_changes: LogLimiter,
     /// The highest zxid at which the history may have a reconfiguration.
     reconfig_zxid: i64,
 }
@@ -92,6 +96,7 @@ impl Recovery {
             outdated_below: 0,
             is_outdated: false,
             reviewed_at: 0,
+            alert_changes: LogLimiter::every(10_000).with_burst(10),
             reconfig_zxid: -1,
         }
     }
@@ -417,6 +422,9 @@ impl Recovery {
     ) -> Option<&str> {
         let alert = voters.map(|it| self.explain_wait(&it, verifier)).unwrap_or_default();
         let is_new = alert != self.state.alert && !alert.is_empty();
+        if is_new && !self.state.alert.is_empty() && !self.alert_changes.allows(self.reviewed_at) {
+            return None;
+        }
         self.state.alert = alert;
         is_new.then_some(&self.state.alert)
     }

@@ -117,6 +117,19 @@ fn an_empty_voter_that_has_reached_an_ensemble_forms_no_other() {
 }
 
 #[test]
+fn an_alert_whose_zxids_keep_changing_is_repeated_seldom_and_ends_up_current() {
+    let seven = voters(7, 0);
+    let (mut joiner, follower) = (joiner(&seven), has_served(2, &voters(3, 0)));
+    let alerts = Vec::from_iter((0..300).filter_map(|review| {
+        joiner.begin_review(review * REVIEW_MS);
+        send_zxid(review.min(0xff), &follower, &mut joiner, ServerState::Following, &seven);
+        joiner.update_alert(joiner.missing_votes(0, &seven), &seven).map(str::to_owned)
+    }));
+    assert!(alerts.len() < 20, "{} alerts", alerts.len());
+    assert!(alerts.last().unwrap().contains("server 2 is intact up to zxid 0xff"));
+}
+
+#[test]
 fn a_joining_voter_elects_one_with_data_once_the_others_have_no_leader() {
     let seven = voters(7, 0);
     let mut joiner = joiner(&seven);
