@@ -62,7 +62,8 @@ impl Status {
     }
 
     fn with(mailbox: Mailbox, started: Instant) -> Self {
-        let role = Mutex::new((RoleReport::default(), started));
+        // The time since `started` went into loading the data, and is no time without a leader.
+        let role = Mutex::new((RoleReport::default(), Instant::now()));
         Self {
             started,
             role,
@@ -203,6 +204,13 @@ mod tests {
     fn events() -> (Sender<Event>, Receiver<Event>) {
         let poll = Poll::new().unwrap();
         mailbox(UNBOUNDED, Waker::new(poll.registry(), Token(0)).unwrap())
+    }
+
+    #[test]
+    fn loading_the_data_does_not_count_as_time_without_a_role() {
+        const LOAD: Duration = Duration::from_secs(3_600);
+        let status = Status::new(events().0, Instant::now() - LOAD);
+        assert!(status.uptime_ms() < LOAD.as_millis() as i64);
     }
 
     #[test]
