@@ -101,6 +101,7 @@ def test_delete_removes_the_named_subtree_or_nothing(lab, implementation):
             delete(path, "--recursive", *mode, chroot=chroot, code=REFUSED)
         delete("/a", *mode, code=REFUSED)
         delete("/locked", "--recursive", *mode, code=NOT_AUTHORIZED)
+        delete("/locked/m/missing", *mode, code=NOT_AUTHORIZED)
         assert all(client.exists(path) for path in leaves)
         assert delete("/a", "--recursive", *mode) == 4
         assert delete("/ab", *mode) == 1

@@ -121,17 +121,16 @@ fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
 }
 
 fn delete_leaf(client: &mut TreeClient, path: &str, is_dry_run: bool) -> Result<usize> {
-    // The server would audit the deletion of a missing znode as an error.
-    if client.read_one::<Stat>(code::EXISTS, path)?.err() == Some(Absent::Missing) {
-        return Ok(0);
-    }
-    let outcome = if is_dry_run {
+    // The server would audit the deletion of a missing znode as an error. A dry run still checks
+    // the permission.
+    let is_missing = client.read_one::<Stat>(code::EXISTS, path)?.err() == Some(Absent::Missing);
+    let outcome = if is_dry_run || is_missing {
         try_deletions(client, &[path], -1)?.remove(0)
     } else {
         client.session.delete(path, -1)
     };
     match outcome {
-        Ok(()) => Ok(1),
+        Ok(()) => Ok(usize::from(!is_missing)),
         Err(error) if error.is(ErrorCode::NoNode) => Ok(0),
         Err(error) if error.is(ErrorCode::NotEmpty) => {
             Err(Error::refused(format!("{path} has children. Pass --recursive to delete them")))
