@@ -78,7 +78,7 @@ impl Revocation {
         let ocsp = responder.into_iter().map(|url| (url, self.check_ocsp(url, query)));
         let crls =
             query.certificate.lists().into_iter().map(|url| (url, self.check_crl(url, query)));
-        let (name, mut errors) = (label(&query.certificate), Vec::new());
+        let (name, mut errors) = (label(query.certificate), Vec::new());
         for (url, is_revoked) in ocsp.chain(crls) {
             match is_revoked {
                 Ok(false) => return Ok(()),

@@ -31,7 +31,8 @@ class Tally:
         return 100 * self.compared >= REQUIRED_PERCENT * self.steps
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.when == "call" and (found := dict(report.user_properties).get(PROPERTY)):
+        found = dict(report.user_properties).get(PROPERTY)
+        if report.when == "call" and isinstance(found, tuple):
             compared, steps, notes = found
             self.compared += compared
             self.steps += steps
