@@ -2,12 +2,13 @@
 
 import os
 import re
+import time
 from collections.abc import Sequence
 
 from harness import zk
 from harness.model.executor import STALL, Executor
 from harness.model.generator import Step
-from harness.model.runbooks import Hosts
+from harness.model.runbooks import RECONFIG, Hosts, Layout
 from harness.model.verdicts import Finding, Run, Trouble
 from harness.production.bystanders import Bystanders, Disturbance, Member
 from harness.production.site import SECURITY, SLOW_SYNC_MS, TOP_LEVEL, USUAL_SYNC_MS, Site
@@ -19,6 +20,7 @@ PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 # The writer's sessions would fill the tail of each log.
 ROUTINE = re.compile(r"result=success|[Ss]ession 0x")
 LOG_LINES = 60
+FIRST = ("start_bystanders",)
 # The alert that must remain while a voter is dead.
 DEAD_VOTER_ALERT = "IronKeeperVoterUnreachable remains"
 
@@ -32,12 +34,14 @@ class ProductionExecutor(Executor):
         self._findings: list[Finding] = []
         self._slow_host = 0
         self._known_hosts: Hosts = []
+        self._downtime = 0.0
 
     def run(self, steps: Sequence[Step]) -> Run:
         failure, found = self.perform(steps), self._findings
-        found += [
-            Finding(step, Trouble.TIME_LIMIT, "the servers are late") for step in self.stalled
-        ]
+        # The steps before these only load the data.
+        procedures = range(steps.index(FIRST) if FIRST in steps else len(steps), len(steps))
+        late = self.stalled.intersection(procedures)
+        found += [Finding(step, Trouble.TIME_LIMIT, "the servers are late") for step in late]
         found += [Finding(step, Trouble.REMEDY, "the servers need help") for step in self.remedied]
         if not failure:
             return Run(found)
@@ -74,8 +78,10 @@ class ProductionExecutor(Executor):
 
     def _perform_step(self, step: Step) -> None:
         """Clients and Prometheus learn of a host when it starts, and forget it at a check."""
+        start, lacks_quorum = time.monotonic(), self._lacks_quorum()
         super()._perform_step(step)
         if step[0] == "start":
+            self._downtime += time.monotonic() - start if lacks_quorum else 0
             self._announce([*self._known_hosts, *step[1]])
         elif step[0] == "delete":
             # The leader must send all data to each of these hosts.
@@ -96,7 +102,15 @@ class ProductionExecutor(Executor):
             print(f"--- log of {self.kind} on host {host}:", *tail, sep="\n")
 
     def _ask_bystanders(self) -> None:
-        self.bystanders.check(f"step {self.step}", [f"/{name}" for name in self.kept - TOP_LEVEL])
+        written = [f"/{name}" for name in self.kept - TOP_LEVEL]
+        self.bystanders.check(f"step {self.step}", written, downtime=self._downtime)
+        self._downtime = 0
+
+    def _lacks_quorum(self) -> bool:
+        """As during a restart with four voters, of which one is dead or removed."""
+        lines = (Layout(self.peers[host], []) for host in self.running)
+        is_static = RECONFIG not in self.options
+        return is_static and not all(it.is_quorum(list(self.running)) for it in lines)
 
     def _announce(self, hosts: Hosts) -> None:
         self._known_hosts = sorted(set(hosts))

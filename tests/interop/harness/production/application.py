@@ -24,7 +24,8 @@ class Report:
 class Application:
     def __init__(self, site: Site, addresses: list[str]) -> None:
         """Returns once the application holds its lock."""
-        properties = (f"-D{name}={value}" for name, value in site.client_properties().items())
+        settings = site.client_properties("application")
+        properties = (f"-D{name}={value}" for name, value in settings.items())
         command = javatools.command(
             "Application",
             ",".join(addresses),

@@ -97,23 +97,26 @@ class Bystanders:
             self._application.close()
         self._application = self._recording = None
 
-    def check(self, step: str, named: Iterable[str] = (), may_log: bool = False) -> None:
+    def check(
+        self, step: str, named: Iterable[str] = (), may_log: bool = False, downtime: float = 0
+    ) -> None:
         """Judges the time since the last check. named: the paths that the operator has given.
-        may_log: the step is one that the servers must refuse or report."""
+        may_log: the step is one that the servers must refuse or report. downtime: the seconds for
+        which it has left too few servers running."""
         if not self.are_present:
             return
         self._step = step
         with self._noting_failure():
             assert self._application
-            self._judge(self._application.report(), set(named))
+            self._judge(self._application.report(), set(named), downtime)
         if may_log:
             time.sleep(LOG_DELAY)
         if (lines := self._new_complaints()) and not may_log:
             for kind, line in {_kind_of(line): line for line in lines}.items():
                 self._note(kind, line)
 
-    def _judge(self, report: Report, named: set[str]) -> None:
-        if report.longest_wait > STALL:
+    def _judge(self, report: Report, named: set[str], downtime: float) -> None:
+        if report.longest_wait > downtime + STALL:
             self._note("the application waits out a time limit", f"{report.longest_wait} s")
         unasked = [path for path, types in report.events.items() if not _asked(path, types, named)]
         if unasked:

@@ -58,7 +58,7 @@ class ProductionOperator(Observer):
     def equip_hosts(self) -> None:
         """Gives each host its certificates and its disk, and the first members their data."""
         _write_properties(self.shared / "settings", self.site.settings(SITE_FILES))
-        client = self.site.client_properties(SITE_FILES)
+        client = self.site.client_properties("operator", SITE_FILES)
         _write_properties(self.site.directory / "client.cfg", client)
         for name in self.hosts:
             library = self.site.slow_disk(SLOW_SYNC_MS if name == SLOW_MEMBER else USUAL_SYNC_MS)

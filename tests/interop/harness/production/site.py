@@ -46,7 +46,10 @@ class Site:
         self.truststore = authority.pem
         names = ",".join(f"{'IP' if it[0].isdigit() else 'DNS'}:{it}" for it in hosts)
         self.server_keystore = _keystore(authority, "server", f"subjectAltName={names}")
-        self.client_keystore = _keystore(authority, "client", "extendedKeyUsage=clientAuth")
+        self.client_keystores = {
+            name: _keystore(authority, name, "extendedKeyUsage=clientAuth")
+            for name in ("application", "operator")
+        }
 
     def settings(self, files: Path | None = None) -> dict[str, str]:
         """Lines for zoo.cfg, apart from the ports. files: where the server sees the directory."""
@@ -62,7 +65,7 @@ class Site:
             lines |= {"admin.forceHttps": "true", "admin.needClientAuth": "true"}
         return lines
 
-    def client_properties(self, files: Path | None = None) -> dict[str, str]:
+    def client_properties(self, user: str, files: Path | None = None) -> dict[str, str]:
         """The settings of Apache's client, or of the shell."""
         if not self.security.has_tls:
             return {}
@@ -70,7 +73,7 @@ class Site:
         return {
             "zookeeper.client.secure": "true",
             "zookeeper.clientCnxnSocket": "org.apache.zookeeper.ClientCnxnSocketNetty",
-            "zookeeper.ssl.keyStore.location": str(files / self.client_keystore.name),
+            "zookeeper.ssl.keyStore.location": str(files / self.client_keystores[user].name),
             "zookeeper.ssl.trustStore.location": str(files / self.truststore.name),
         }
 
@@ -78,7 +81,7 @@ class Site:
         if not self.security.has_tls:
             return None
         context = ssl.create_default_context(cafile=self.truststore)
-        context.load_cert_chain(self.client_keystore)
+        context.load_cert_chain(self.client_keystores["operator"])
         return context
 
     def slow_disk(self, sync_ms: int) -> Path:
