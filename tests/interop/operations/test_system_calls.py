@@ -8,8 +8,9 @@ import pytest
 
 import wire
 from harness import backups, sasl, sessions, tree, zk
+from harness.disks import build_library
 from harness.ensembles import SLOW_DETECTION, put
-from harness.operator_commands import Cluster
+from harness.operator_commands import Cluster, run
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -24,6 +25,18 @@ FILE_CALLS = (
 )
 EVERY_OTHER = "EINTR:when=1+2"
 SNAPSHOTS = {"snapCount": 20, "preAllocSize": 64}
+# The first connection waits until the program's destructors have run, and the exit waits for it.
+LATE_CONNECT = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <unistd.h>
+static volatile int calls, is_exiting;
+int connect(int fd, const void *address, unsigned len) {
+    if (!calls++) while (!is_exiting) usleep(1000);
+    return ((typeof(connect) *)dlsym(RTLD_NEXT, "connect"))(fd, address, len);
+}
+__attribute__((destructor)) static void linger(void) { is_exiting = 1; sleep(1); }
+"""
 
 
 def strace(directory, calls, error):
@@ -110,3 +123,11 @@ def test_interrupted_calls_are_repeated(lab, tls):
     for server in cluster.servers:
         wait_injected(server.directory, "recvfrom,sendto,fdatasync")
         assert "Interrupted system call" not in server.log.read_text()
+
+
+def test_a_handshake_that_begins_during_the_exit_leaves_the_exit_code(lab):
+    cluster = Cluster(lab, [zk.OURS], tls=True).start()
+    library = build_library(lab.directory / "late.so", LATE_CONNECT)
+    _, address, *options = cluster.options()
+    servers = f"{address},{address}"
+    run("ls", "/", "--server", servers, *options, env={"LD_PRELOAD": str(library)})
