@@ -3,8 +3,10 @@
 //! alone cannot show which history is correct, so the majority's wins, and the other is set aside
 //! for the operator.
 //!
-//! A member gives up its history only on proof of divergence, and only for a leader that a quorum
-//! has established without it.
+//! An intact member gives up its history only on proof of divergence, and only for a leader that a
+//! quorum has established without it, or that the operator has chosen with `ironkeeper recover`.
+//! The proofs and the steps are in "Divergence" of `ARCHITECTURE.md`.
+//!
 //! Pure: time is an argument, in milliseconds.
 
 use std::collections::BTreeMap;

@@ -69,7 +69,7 @@ pub(crate) struct Recovery {
     /// When the first entry was added to `peers_with_data`, monotonic ms.
     first_reached_at: Option<i64>,
     /// Memberships with a lower version are outdated: see [`outdated_below`]. Reset when this
-    /// member serves.
+    /// member serves, or has resynced after a loss of data.
     outdated_below: i64,
     /// This member's present membership is outdated.
     is_outdated: bool,

@@ -167,8 +167,9 @@ pub(crate) fn after_repair(files: Configured<'_>, state: &MemberState) -> Quorum
 /// below which a membership is outdated, so that the server must not vote under it. Lines have no
 /// version, so any membership in a vote replaces them, even one that the data has superseded.
 ///
-/// Returns 0, which outdates none, if the data has no later membership. So it does if this server
-/// is a voter in both, since the lines are then the operator's edit, as in a failback.
+/// Returns 0, which outdates none, if the data has no later membership. It also returns 0 if the
+/// lines make this server a voter, and no reconfiguration in the data has taken its vote: the lines
+/// are then the operator's edit, as in a failback.
 pub(crate) fn outdated_below(
     my_id: i64,
     lines: &QuorumConfig,

@@ -92,8 +92,9 @@ impl Recovery {
     }
 
     /// Whether this member may take a role under the winner of an election. A joining member
-    /// rejects a winner that is empty, or lacks what a follower under other lines has logged. Such
-    /// a server can win if the better candidates are paused or far away.
+    /// without a waiver rejects an empty winner. While its own vote counts, it also rejects one
+    /// that lacks what a follower under other lines has logged. Such a server can win if the better
+    /// candidates are paused or far away.
     pub fn accepts_winner(&self, vote: &Vote, verifier: &JointVerifier) -> bool {
         if !self.is_joining() || self.waiver(verifier).is_some() {
             return true;

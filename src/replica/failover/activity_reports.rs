@@ -23,9 +23,9 @@ pub(super) fn reply_packet(
 }
 
 impl Replica {
-    /// Handles a learner's packet if it is a session report: a leader applies it, and an observer
-    /// master relays it. Returns whether it was one. The caller must then keep it from the core,
-    /// which knows only Zab's packets.
+    /// Handles a learner's packet if it is a session report, on a link that has been offered
+    /// heartbeats: a leader applies it, and an observer master relays it. Returns whether it did.
+    /// The caller must then keep the packet from the core, which knows only Zab's packets.
     pub(in crate::replica) fn take_learner_report(
         &mut self,
         link: LinkId,

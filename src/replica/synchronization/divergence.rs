@@ -40,7 +40,8 @@ impl Replica {
     }
 
     /// Compares the digest that the leader sent for a zxid with the local one, once the tree has
-    /// reached that zxid. Later transactions carry their own digests. Runs in every role.
+    /// reached that zxid. Later transactions carry their own digests. Only a learner has one to
+    /// compare.
     pub(in crate::replica) fn compare_with_leader(
         &mut self,
         tree: &DataTree,

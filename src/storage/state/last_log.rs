@@ -4,10 +4,11 @@
 //! copied. Format and rules: `FORMATS.md`.
 //!
 //! Invariant: the record may name an earlier log than the newest, because it is not always synced
-//! and other programs ignore it, but never one that this server has removed from its history. It is
-//! written after the transaction that it names, and removed before the history is truncated or
-//! replaced. A standalone server durably overwrites [`LogState::Superseded`] before it acknowledges
-//! the next write, since that state permits a start without the logs.
+//! and other programs ignore it. It may also name a deleted log that a snapshot covers, but never a
+//! transaction that this server has discarded: it is written after that transaction, and removed
+//! before the history is truncated or replaced. A standalone server durably overwrites
+//! [`LogState::Superseded`] before it acknowledges the next write, since that state permits a start
+//! without the logs.
 
 mod mismatch;
 mod truncation;
