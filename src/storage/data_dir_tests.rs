@@ -1,9 +1,13 @@
 //! Tests what a start makes of a directory that another program has used, on an in-memory disk.
 
+use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
+
 use super::*;
+use crate::storage::log_reader::RawTxn;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
-use crate::storage::{LogCommand, LogOptions, LogWorker, SnapshotOptions, TxnLog};
+use crate::storage::{LogCommand, LogOptions, LogWorker, RealDisk, SnapshotOptions, TxnLog};
 use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions, Values};
 use crate::wire::txn::CreateTxn;
 use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
@@ -59,10 +63,15 @@ impl Member {
 
     /// Joins an epoch and logs its first transaction, using only Java's files.
     fn run_java(&mut self, epoch: i64, offset: i64) {
-        let (dir, zxid) = (self.layout.snap_dir(), epoch_start(epoch) + 1);
         for name in [epoch::ACCEPTED, epoch::CURRENT] {
-            epoch::write(&self.disk, &dir, name, epoch).unwrap();
+            epoch::write(&self.disk, &self.layout.snap_dir(), name, epoch).unwrap();
         }
+        self.log_as_java(epoch_start(epoch) + 1, offset);
+    }
+
+    /// Writes a log with one transaction, and updates no other file.
+    fn log_as_java(&mut self, zxid: i64, offset: i64) {
+        let dir = self.layout.log_dir();
         let mut log = TxnLog::new(self.disk.shared(), dir, log_options(), self.tree.last_zxid());
         log.append(zxid, &self.create(zxid, offset));
         log.commit().unwrap();
@@ -253,5 +262,169 @@ fn a_recovery_keeps_what_the_digests_confirm_against_any_state_file() {
             member.dir().accept_loss(true).unwrap();
             assert_eq!(member.open(), (Condition::Survivor, expected), "{removed}, {offset}");
         }
+    }
+}
+
+/// A `memberState` as 793a6fb writes it, without a scope.
+fn state_without_scope(condition: Condition, epoch_floor: i64) -> Vec<u8> {
+    let body = format!(
+        "condition={}\nvoters=\nconfigVersion=0\nepochFloor={epoch_floor}\ndamagedAt=0\nalert=\n",
+        condition.name()
+    );
+    format!("{body}crc32={}\n", crc32fast::hash(body.as_bytes())).into_bytes()
+}
+
+/// A member of 793a6fb in epoch 1. `has_joined`: its watermark has that epoch.
+fn of_793a6fb(condition: Condition, has_joined: bool) -> Member {
+    let mut member = Member::new();
+    member.run_java(1, 0);
+    if has_joined {
+        member.open();
+    }
+    let path = member.layout.snap_dir().join(member_state::FILE_NAME);
+    disk::write_atomically(&member.disk, &path, &state_without_scope(condition, 0)).unwrap();
+    member
+}
+
+#[test]
+fn damage_from_793a6fb_persists_until_java_is_known_to_have_joined_a_later_epoch() {
+    assert_eq!(of_793a6fb(Condition::Damaged, true).open(), (Condition::Damaged, -1));
+
+    let mut member = of_793a6fb(Condition::Damaged, true);
+    member.run_java(2, 0);
+    assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001));
+
+    // Without an epoch in the watermark, the damage may have been found in epoch 2.
+    let mut member = of_793a6fb(Condition::Damaged, false);
+    member.run_java(2, 0);
+    assert_eq!(member.open(), (Condition::Damaged, -1));
+    member.run_java(3, 0);
+    assert_eq!(member.open(), (Condition::Intact, 0x3_0000_0001));
+}
+
+#[test]
+fn a_recovery_order_from_793a6fb_ends_if_java_has_continued_the_log() {
+    assert_eq!(of_793a6fb(Condition::Survivor, true).open().0, Condition::Survivor);
+    let mut member = of_793a6fb(Condition::Survivor, true);
+    member.log_as_java(0x1_0000_0002, 0);
+    assert_eq!(member.open(), (Condition::Intact, 0x1_0000_0002));
+}
+
+#[test]
+fn an_unused_recovery_order_from_793a6fb_ends_if_java_has_synced_since() {
+    let root = std::env::temp_dir().join(format!("ironkeeper-order-{}", std::process::id()));
+    let layout = Layout::new(&root, None);
+    fs::create_dir_all(layout.snap_dir()).unwrap();
+    let write = |name, bytes: &[u8], seconds| {
+        let path = layout.snap_dir().join(name);
+        fs::write(&path, bytes).unwrap();
+        let time = UNIX_EPOCH + Duration::from_secs(seconds);
+        fs::File::open(path).unwrap().set_modified(time).unwrap();
+    };
+    let floor = epoch_floor::after_rollback(&RealDisk, &layout, 4);
+    write(member_state::FILE_NAME, &state_without_scope(Condition::Survivor, floor), 200);
+    let conditions = [(b"4", 100), (b"4", 300), (b"5", 100)].map(|(epoch, written_at)| {
+        for name in [epoch::ACCEPTED, epoch::CURRENT] {
+            write(name, epoch, written_at);
+        }
+        MemberState::load(&RealDisk, &layout).unwrap().condition
+    });
+    fs::remove_dir_all(&root).unwrap();
+    assert_eq!(conditions, [Condition::Survivor, Condition::Intact, Condition::Intact]);
+}
+
+#[test]
+fn trusting_logs_without_a_snapshot_withdraws_only_the_damage_of_a_first_start() {
+    for (has_started, expected) in
+        [(false, (Condition::Intact, 0x1_0000_0001)), (true, (Condition::Damaged, -1))]
+    {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        if has_started {
+            member.open();
+        }
+        member.disk.remove(&member.layout.snap_dir().join("snapshot.0")).unwrap();
+        assert_eq!(member.open(), (Condition::Damaged, -1));
+        member.options.trust_empty = true;
+        assert_eq!(member.open(), expected);
+    }
+}
+
+#[test]
+fn an_epoch_that_no_leader_could_exceed_is_damage_and_is_not_reported_to_peers() {
+    let limit = i64::from(i32::MAX);
+    for (stored, expected) in
+        [(limit - 1, (Condition::Intact, limit - 1)), (limit, (Condition::Damaged, 0))]
+    {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        epoch::write(&member.disk, &member.layout.snap_dir(), epoch::ACCEPTED, stored).unwrap();
+        let (_, epochs, state) = member.dir().open_member(true).unwrap();
+        assert_eq!((state.condition, epochs.accepted), expected);
+    }
+}
+
+#[test]
+fn a_reload_gives_up_damaged_data_but_not_inaccessible_data() {
+    let member = with_own_log();
+    assert_eq!(member.dir().reload().unwrap().last_zxid, 0x1_0000_0001);
+    member.disk.make_unreadable(&member.layout.log_dir().join("log.100000001"));
+    assert!(matches!(member.dir().reload(), Err(StorageError::Io { .. })));
+    member.remove_log(1);
+    assert_eq!(member.dir().reload().unwrap().last_zxid, -1);
+}
+
+#[test]
+fn a_recovery_does_not_discard_a_snapshot_that_it_may_not_read() {
+    let mut member = Member::new();
+    member.run_java(1, 0);
+    member.open();
+    member.disk.make_unreadable(&member.layout.snap_dir().join("snapshot.0"));
+    let files = member.disk.files();
+    assert!(member.dir().accept_loss(true).is_err());
+    assert!(member.disk.files() == files, "the files have changed");
+}
+
+#[test]
+fn a_recovery_without_the_recorded_log_keeps_other_logs_only_if_their_digests_match() {
+    for (offset, kept) in [(0, 0x1_0000_0001), (7, 0)] {
+        let mut member = Member::new();
+        member.run_java(1, offset);
+        let lost = last_log::LogId::of(RawTxn { zxid: 0x1_0000_0002, bytes: b"" });
+        last_log::record(&member.disk, &member.layout, lost, true, Mode::Member).unwrap();
+        member.dir().accept_loss(true).unwrap();
+        assert_eq!(member.open(), (Condition::Survivor, kept));
+    }
+}
+
+#[test]
+fn a_matching_digest_withdraws_an_earlier_mismatch() {
+    let mut member = Member::new();
+    member.run_java(1, 7);
+    assert_eq!(member.dir().load().unwrap().stats.flaw, Some(Flaw::Digest { zxid: 0x1_0000_0001 }));
+    member.log_as_java(0x1_0000_0002, 0);
+    assert_eq!(member.dir().load().unwrap().stats.flaw, None);
+}
+
+#[test]
+fn a_disk_error_does_not_let_an_obsolete_restore_replace_what_java_has_written() {
+    // The rename that cancels the restore, and its sync.
+    for operations in [1, 2] {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        member
+            .dir()
+            .state_during_replacement(1)
+            .unwrap()
+            .save(&member.disk, &member.layout)
+            .unwrap();
+        let dir = member.layout.snap_dir();
+        let restored = member.disk.peek(&dir.join("snapshot.0")).unwrap();
+        member.disk.poke(&dir.join("set-aside.20261219T124102.snapshot.0"), 0, &restored);
+        assert!(set_aside::is_in_progress(&member.disk, &member.layout));
+        member.run_java(2, 0);
+        member.disk.fail(operations, Fault::Io);
+        assert!(member.dir().salvage().is_err(), "{operations}");
+        assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001), "{operations}");
     }
 }

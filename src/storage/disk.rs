@@ -773,4 +773,32 @@ mod tests {
             fs::remove_file(&path).unwrap();
         }
     }
+
+    #[test]
+    fn a_direct_file_can_be_overwritten_in_the_middle() {
+        let path = std::env::temp_dir().join(format!("ironkeeper-middle-{}", std::process::id()));
+        let open = create(&path, Existing::Replace).unwrap();
+        let mut file =
+            DirectFile::new(open, fs::OpenOptions::new().write(true).open(&path).unwrap());
+        fs::remove_file(&path).unwrap();
+        for (offset, bytes) in [(0, "abcdef"), (2, "X"), (6, "g")] {
+            file.write_at(offset, bytes.as_bytes()).unwrap();
+        }
+        let mut read = [0; 7];
+        assert_eq!((file.read_at(1, &mut read).unwrap(), &read), (7, b"bXdefg\0"));
+    }
+
+    #[test]
+    fn a_listing_survives_odd_files_and_a_file_is_not_taken_for_a_directory() {
+        let dir = std::env::temp_dir().join(format!("ironkeeper-odd-{}", std::process::id()));
+        fs::create_dir(&dir).unwrap();
+        std::os::unix::fs::symlink(dir.join("deleted"), dir.join("link")).unwrap();
+        let before_1970 = SystemTime::UNIX_EPOCH - Duration::from_secs(2);
+        fs::File::create(dir.join("old")).unwrap().set_modified(before_1970).unwrap();
+        let (listed, created) = (RealDisk.list(&dir), RealDisk.create_dir_all(&dir.join("old")));
+        fs::remove_dir_all(&dir).unwrap();
+        let listed: Vec<_> = listed.unwrap().into_iter().map(|it| (it.name, it.modified)).collect();
+        assert_eq!(listed, [("old".into(), -2_000)]);
+        assert_eq!(created.unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+    }
 }

@@ -409,4 +409,23 @@ mod tests {
         assert_eq!(found(z(1, 6), 0.01), Some(z(1, 6)));
         assert_eq!(found(z(1, 1), 0.0), Some(z(1, 1)), "no limit");
     }
+
+    #[test]
+    fn a_long_search_reports_its_progress() {
+        let mem = three_files();
+        let mut log = log(&mem, z(2, 3));
+        let mut large = vec![7u8; PACE];
+        large[12..20].copy_from_slice(&z(2, 4).to_be_bytes());
+        log.append(z(2, 4), &large);
+        append(&mut log, [z(2, 5), z(2, 6)]);
+        for (upto, expected) in [(z(2, 3), 0), (z(2, 6), 1)] {
+            let (wanted, mut reports) = (Wanted { peer: z(1, 1), upto, size_factor: 0.0 }, 0);
+            let mut progress = || {
+                reports += 1;
+                Ok(())
+            };
+            assert!(find(&mem, &Layout::new("/d", None), wanted, &mut progress).unwrap().is_some());
+            assert_eq!(reports, expected);
+        }
+    }
 }

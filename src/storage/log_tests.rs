@@ -554,3 +554,13 @@ fn random_damage_never_panics_and_never_invents_a_transaction() {
         }
     }
 }
+
+#[test]
+fn a_log_that_shrinks_while_it_is_read_ends_at_its_last_whole_record() {
+    let mem = written(2, CHUNK);
+    let mut file = LogFile::open(&mem, &path("log.1")).unwrap();
+    mem.open_write(&path("log.1")).unwrap().set_len(CHUNK as u64 * 3 / 2).unwrap();
+    assert!(file.advance().unwrap());
+    assert_eq!(file.record().bytes, txn(1, CHUNK));
+    assert!(!file.advance().unwrap());
+}

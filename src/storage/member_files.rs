@@ -347,4 +347,15 @@ mod tests {
         });
         assert!(in_place.get() > 0);
     }
+
+    #[test]
+    fn a_configuration_file_that_an_edit_has_made_invalid_is_not_rewritten() {
+        let disk = MemDisk::default();
+        let (mut files, edited) = (files(&disk), format!("{STATIC}dataDir=C:\\users\n"));
+        disk.poke(Path::new(FILE), 0, edited.as_bytes());
+        let config = config("server.1=h:1:2\nversion=1a");
+        let done = files.carry_out(&MemberOrder::Activate { config, erase_client_address: false });
+        assert!(done.unwrap_err().to_string().contains("four hexadecimal digits"));
+        assert_eq!(text(&disk, FILE), Some(edited));
+    }
 }

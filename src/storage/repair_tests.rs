@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::log_reader::LogFile;
+use super::log_reader::{LogFile, RawTxn};
 use super::manifest::{Finding, Manifest};
 use super::mem_disk::{Fault, MemDisk, Unsynced};
 use super::recovery::replay;
+use super::state::last_log::LogId;
 use super::state::watermark::Watermark;
 use super::verify::Defect;
 use super::*;
@@ -354,4 +355,150 @@ fn compaction_loses_nothing_whenever_it_is_interrupted() {
         assert!(!done || store.names("") == ["lastLog.copy", "snapshot.9"]);
         done
     });
+}
+
+#[test]
+fn compaction_deletes_nothing_for_a_corrupt_snapshot() {
+    let (mut store, options) = (Store::new(), SnapshotOptions::default());
+    store.snapshot();
+    store.inject("snapshot.8", Defect::Corrupt);
+    let result = compaction::compact(&store.mem, &dirs(), &tree(8), options, &mut 8);
+    assert!(matches!(result, Err(StorageError::NoValidSnapshot { zxid: 8, .. })), "{result:?}");
+    assert_eq!(store.restart(Unsynced::Lost), 8);
+}
+
+#[test]
+fn truncation_keeps_the_records_behind_a_corrupt_one() {
+    let store = Store::new();
+    let mut log = LogFile::open(&store.mem, &path("log.5")).unwrap();
+    let [_, sixth, seventh] = [(); 3].map(|()| {
+        assert!(log.advance().unwrap());
+        log.record_start() as usize
+    });
+    store.mem.poke(&path("log.5"), seventh + 14, b"rot");
+    let before = store.mem.peek(&path("log.5")).unwrap();
+    txnlog::truncate(&store.mem, &dirs().log_dir(), 5).unwrap();
+    assert_eq!(store.restart(Unsynced::Lost), 5);
+    let kept = store.mem.peek(&path("truncated.20261219T124102.log.6")).unwrap();
+    assert!(kept[log_reader::HEADER.len()..] == before[sixth..]);
+}
+
+#[test]
+fn truncation_removes_a_log_that_begins_later_than_its_name_says() {
+    let store = Store::new();
+    store.mem.rename(&path("log.5"), &path("log.4")).unwrap();
+    txnlog::truncate(&store.mem, &dirs().log_dir(), 4).unwrap();
+    store.mem.crash(Unsynced::Lost);
+    let kept = "truncated.20261219T124102.log.5";
+    assert_eq!(store.names("log."), ["log.1", kept]);
+    assert_eq!(store.zxids(kept), [5, 6, 7, 8]);
+}
+
+#[test]
+fn the_tail_of_a_log_that_has_shrunk_does_not_count_as_retained() {
+    let store = Store::new();
+    store.inject("log.5", Defect::Shortened);
+    assert!(excluded_files::retain_tail(&store.mem, &path("log.5"), 5, 16..200).is_err());
+    assert_eq!(store.names("truncated"), [""; 0]);
+}
+
+#[test]
+fn a_committed_replacement_is_finished_even_if_its_empty_folder_was_deleted() {
+    let store = Store::new();
+    snap_store::save(&store.mem, &path(""), &tree(2), SnapshotOptions::default()).unwrap();
+    store.mem.rename(&path("snapshot.2"), &path("set-aside.20261219T124102.snapshot.2")).unwrap();
+    assert_eq!(store.restart(Unsynced::Kept), 2);
+    let kept = store.mem.list(&path("set-aside.20261219T124102/version-2")).unwrap();
+    assert!(kept.iter().map(|file| &file.name).eq(["log.1", "log.5", "snapshot.0"]));
+}
+
+#[test]
+fn a_compressed_snapshot_that_begins_with_zeros_is_unfinished_and_any_other_start_is_damage() {
+    for (byte, expected) in [(0, Some(8)), (7, None)] {
+        let store = Store::new();
+        store.mem.poke(&path(&layout::snapshot_name(20, Compression::Gzip)), 0, &[byte; 100]);
+        let recovered = replay(&store.mem, &dirs(), &RecoveryOptions::default());
+        assert_eq!(recovered.ok().map(|it| it.last_zxid), expected);
+    }
+}
+
+#[test]
+fn a_read_error_is_a_defect_only_if_it_says_something_about_the_content() {
+    let store = Store::new();
+    let options = SnapshotOptions { compression: Compression::Gzip, ..SnapshotOptions::default() };
+    let file = snap_store::save(&store.mem, &path(""), &tree(8), options).unwrap();
+    let verify = || verify::snapshot(&store.mem, &file, &mut |_| {});
+    assert_eq!(verify(), Ok(()));
+    store.mem.open_write(&file.path).unwrap().set_len(file.size / 2).unwrap();
+    assert_eq!(verify(), Err(Defect::Shortened));
+    store.mem.poke(&file.path, 0, b"rot");
+    assert_eq!(verify(), Err(Defect::Corrupt));
+
+    for (name, defect) in [("log.1", Defect::Missing), ("log.5", Defect::Unchecked)] {
+        store.inject(name, defect);
+        assert_eq!(verify::log(&store.mem, &path(name), None, &mut |_| {}), Err(defect));
+    }
+}
+
+#[test]
+fn changed_and_missing_epoch_files_are_found() {
+    let (store, dir) = (Store::new(), dirs().snap_dir());
+    let check =
+        || manifest::check_epochs(&store.mem, &dir, epoch::Epochs { accepted: 3, current: 2 });
+    epoch::write(&store.mem, &dir, epoch::ACCEPTED, 2).unwrap();
+    let defects =
+        [(path(epoch::ACCEPTED), Defect::Corrupt), (path(epoch::CURRENT), Defect::Missing)];
+    assert_eq!(check(), defects);
+    epoch::write(&store.mem, &dir, epoch::ACCEPTED, 3).unwrap();
+    epoch::write(&store.mem, &dir, epoch::CURRENT, 2).unwrap();
+    assert_eq!(check(), []);
+}
+
+#[test]
+fn of_two_snapshots_with_one_zxid_the_valid_one_is_expected() {
+    let compressions = [Compression::None, Compression::Gzip];
+    for corrupt in compressions {
+        let store = Store::new();
+        for compression in compressions {
+            let options = SnapshotOptions { compression, ..SnapshotOptions::default() };
+            snap_store::save(&store.mem, &path(""), &tree(8), options).unwrap();
+        }
+        store.inject(&layout::snapshot_name(8, corrupt), Defect::Corrupt);
+        let manifest = Arc::new(Manifest::scan(&store.mem, &dirs(), 8, 8).unwrap());
+        let store = Store { manifest, ..store };
+        assert_eq!(store.inspect(), None);
+        store.names("snapshot.8").iter().for_each(|name| store.inject(name, Defect::Missing));
+        assert_eq!(store.inspect().map(|found| found.1), Some(Defect::Missing));
+    }
+}
+
+#[test]
+fn a_local_snapshot_that_ends_after_a_leaders_later_one_does_not_take_its_place() {
+    let mut store = Store::new();
+    store.manifest.begin_snapshot();
+    store.run(install(0x20)).unwrap();
+    let file = snap_store::save(&store.mem, &path(""), &tree(8), SnapshotOptions::default());
+    store.manifest.end_snapshot(&store.manifest.saved(&store.mem, &file.unwrap(), true));
+    store.inject("snapshot.20", Defect::Missing);
+    assert_eq!(store.inspect(), Some((path("snapshot.20"), Defect::Missing)));
+}
+
+#[test]
+fn a_log_is_the_servers_own_by_its_content() {
+    let store = Store::new();
+    assert!(store.manifest.is_own_log(LogId::newest(&store.mem, &dirs().log_dir()).unwrap()));
+    assert!(!store.manifest.is_own_log(LogId::of(RawTxn { zxid: 5, bytes: &[7; 32] })));
+}
+
+#[test]
+fn a_write_outlasts_a_recursive_deletion_but_is_not_retried_forever() {
+    for (deletions, succeeds) in [(3, true), (4, false)] {
+        let (mem, mut attempts) = (MemDisk::new(), 0);
+        let written = layout::recreating(&mem, &dirs().snap_dir(), || {
+            attempts += 1;
+            let path = if attempts > deletions { path("file") } else { "/deleted/file".into() };
+            disk::write_atomically(&mem, &path, b"x").map_err(StorageError::io("writing", &path))
+        });
+        assert_eq!((written.is_ok(), mem.peek(&path("file")).is_some()), (succeeds, succeeds));
+    }
 }

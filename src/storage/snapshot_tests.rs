@@ -267,3 +267,17 @@ fn a_stream_comes_back_and_not_a_byte_after_it_is_taken() {
         assert!(receive(&bytes, 0x42, TreeOptions::default()).is_err());
     }
 }
+
+#[test]
+fn an_upload_without_its_last_zxid_is_refused() {
+    let file = file_of(&sample(10, true), false);
+    let error = read_upload(&file[..], TreeOptions::default(), 1_000).unwrap_err().to_string();
+    assert!(error.contains("missing last zxid"), "{error}");
+}
+
+#[test]
+fn a_tree_whose_digest_was_disabled_is_written_without_one() {
+    let mut tree = sample(10, true);
+    tree.disable_digest();
+    assert_eq!(file_of(&tree, true), file_of(&sample(10, false), true));
+}

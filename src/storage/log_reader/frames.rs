@@ -182,4 +182,11 @@ mod tests {
             assert!(matches!(error(&bytes), FrameError::InvalidLength { offset: 16 }));
         }
     }
+
+    #[test]
+    fn a_read_error_is_not_the_end_of_the_log() {
+        let directory = std::fs::File::open("/").unwrap();
+        let read = Frames::new(Path::new("log.1"), directory).read();
+        assert!(matches!(read, Err(FrameError::Io(e)) if e.kind() == io::ErrorKind::IsADirectory));
+    }
 }

@@ -4,9 +4,10 @@ use super::*;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
-use crate::storage::{LogOptions, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
+use crate::storage::state::restore_target::Target;
+use crate::storage::{LogOptions, MemberState, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
 use crate::tree::{TreeOptions, Values};
-use crate::wire::txn::{CreateTxn, SetDataTxn};
+use crate::wire::txn::{CloseSessionTxn, CreateTxn, SetAclTxn, SetDataTxn};
 use crate::wire::{Acl, Txn, TxnDigest, TxnHeader, code, epoch_start};
 
 const FIRST: i64 = 1 << 32;
@@ -146,7 +147,17 @@ fn without_digests_a_new_epoch_is_unproven_and_a_skipped_one_is_refused() {
 fn a_transaction_that_can_hide_a_gap_proves_nothing() {
     let path = || String::from("/é100000001");
     let set = |version| Txn::SetData(SetDataTxn { path: path(), data: None, version });
-    for (txn, is_proof) in [(set(1), true), (set(2), false), (Txn::Delete(path()), false)] {
+    let set_acl = |version| Txn::SetAcl(SetAclTxn { path: path(), acl: [].into(), version });
+    let close = |paths| Txn::CloseSession(Some(CloseSessionTxn { paths: Some(paths) }));
+    for (txn, is_proof) in [
+        (set(1), true),
+        (set(2), false),
+        (set_acl(1), true),
+        (set_acl(2), false),
+        (close(vec![]), true),
+        (close(vec![path()]), false),
+        (Txn::Delete(path()), false),
+    ] {
         let disk = disk();
         let boundary = start_epoch(&disk, 3, txn, true);
         let proof = history(&disk).prove_adjacent(
@@ -268,4 +279,123 @@ fn epochs_that_would_overflow_are_refused() {
     let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
     assert!(dir.restore(&mut tree, Restore { is_member: true, source_epoch: 0 }).is_err());
     assert_eq!(disk.files(), files);
+}
+
+#[test]
+fn an_interrupted_restore_can_be_resumed_from_its_commit_point_on_even_after_a_start() {
+    let (layout, options, mut resumable) = (&dirs(), &RecoveryOptions::default(), 0);
+    let original = disk();
+    for nth in 1.. {
+        let (disk, mut tree) = (&original.copy(), tree_at(&original, Some(FIRST + 1)).unwrap());
+        let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+        let interrupted = || dir.interrupted_restore().map(|file| file.zxid);
+        let target = Target::of(&tree);
+        disk.fail(nth, Fault::PowerCut);
+        let _ = dir.restore(&mut tree, Restore { is_member: true, source_epoch: 1 });
+        disk.crash(Unsynced::Kept);
+        let znodes = created(&tree_at(disk, None).unwrap());
+        if znodes == 6 {
+            assert_eq!(interrupted(), None, "{nth}");
+            continue;
+        }
+        assert_eq!(znodes, 1, "{nth}");
+        if dir.unfinished_target().is_none() {
+            assert_eq!((interrupted(), start(disk, true).map(|it| it.0)), (None, Some(1)));
+            break;
+        }
+        assert_eq!((interrupted(), dir.unfinished_target()), (Some(FIRST + 1), Some(target)));
+        // A running member clears the alert.
+        let (_, _, state) = dir.open_member(true).unwrap();
+        MemberState { alert: String::new(), ..state }.save(disk, layout).unwrap();
+        assert_eq!(interrupted(), Some(FIRST + 1), "{nth}");
+        resumable += 1;
+    }
+    assert!(resumable > 0);
+}
+
+fn log_path(first: i64) -> PathBuf {
+    dirs().log_dir().join(layout::log_name(first))
+}
+
+#[test]
+fn a_corrupt_log_is_skipped_only_if_a_snapshot_is_known_to_end_its_epoch() {
+    let (disk, layout, options) = (&disk(), &dirs(), &RecoveryOptions::default());
+    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+    save(disk, &tree_at(disk, Some(FIRST + 4)).unwrap());
+    disk.poke(&log_path(FIRST + 3), 30, b"rot");
+    let error = tree_at(disk, None).map(drop).unwrap_err();
+    assert!(matches!(error, HistoryError::Storage(StorageError::Corrupt { .. })), "{error}");
+    assert_eq!(created(&dir.salvage().unwrap().tree), 4);
+
+    let mut watermark = Watermark::default();
+    watermark.add_boundary(FIRST + 4, SECOND + 1);
+    // The end of the last log is lost, so that a start would fail in any case.
+    watermark.zxid = SECOND + 3;
+    watermark.save(disk, layout).unwrap();
+    assert_eq!(created(&tree_at(disk, None).unwrap()), 6);
+    assert_eq!(created(&dir.salvage().unwrap().tree), 6);
+}
+
+#[test]
+fn a_log_that_has_lost_its_end_is_a_gap() {
+    let disk = disk();
+    disk.remove(&dirs().snap_dir().join("snapshot.100000002")).unwrap();
+    let len = disk.stat(&log_path(FIRST + 1)).unwrap().len;
+    disk.open_write(&log_path(FIRST + 1)).unwrap().set_len(len - 10).unwrap();
+    let error = tree_at(&disk, None).map(drop).unwrap_err();
+    assert_eq!(error.to_string(), "Missing transactions between 0x100000001 and 0x100000003");
+}
+
+#[test]
+fn the_watermark_of_a_server_does_not_apply_to_a_backup_in_its_data_dir() {
+    let (disk, backup) = (disk(), Path::new("/data/backup"));
+    let mut watermark = Watermark::default();
+    watermark.zxid = SECOND + 2;
+    watermark.save(&disk, &dirs()).unwrap();
+    assert_eq!(history(&disk).known_zxid(), SECOND + 2);
+    disk.create_dir_all(backup).unwrap();
+    let name = "snapshot.100000002";
+    disk.rename(&dirs().snap_dir().join(name), &backup.join(name)).unwrap();
+    let history = History::in_directories(&disk, backup, backup).unwrap();
+    assert_eq!((history.known_zxid(), history.snapshot_zxids()), (FIRST + 2, vec![FIRST + 2]));
+}
+
+/// Replays a create whose digest is wrong in every charset that can be verified.
+fn replay_with_wrong_digest(replay: &mut Replay, zxid: i64, path: &str) -> Result<bool> {
+    let (path, acl) = (path.into(), Acl::open_unsafe().into());
+    let txn =
+        Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 });
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: code::CREATE };
+    let digest = Some(TxnDigest { version: 2, digest: 7 });
+    replay.apply(RawTxn { zxid, bytes: &TxnRecord { header, txn, digest }.to_bytes() })
+}
+
+#[test]
+fn a_charset_explains_only_a_mismatch_that_begins_with_a_non_ascii_path() {
+    for (paths, is_explained) in [(["/é", "/a"], true), (["/a", "/é"], false)] {
+        let mut replay = Replay::new(DataTree::new(TreeOptions::default()));
+        for (zxid, path) in (1..).zip(paths) {
+            assert_eq!(replay_with_wrong_digest(&mut replay, zxid, path).unwrap(), is_explained);
+        }
+        assert_eq!(replay.has_unknown_charset(), is_explained);
+        assert_eq!(replay.verify().ok(), is_explained.then_some(true));
+    }
+}
+
+#[test]
+fn a_replay_applies_nothing_after_a_gap() {
+    let mut replay = Replay::new(DataTree::new(TreeOptions::default()));
+    let applied = replay_with_wrong_digest(&mut replay, 2, "/a");
+    assert!(matches!(applied, Err(HistoryError::Gap { last: 0, next: 2 })));
+    assert_eq!(created(&replay.tree), 0);
+}
+
+#[test]
+fn a_state_with_a_znode_from_a_later_zxid_is_not_exact_and_its_digest_proves_nothing() {
+    for (zxid, is_exact) in [(FIRST + 4, true), (FIRST + 3, false)] {
+        let mut tree = tree_at(&disk(), Some(FIRST + 4)).unwrap();
+        tree.set_last_zxid(zxid);
+        assert_eq!(tree.digest_is_conclusive(), is_exact);
+        assert_eq!(Replay::new(tree).verify().unwrap(), is_exact);
+    }
 }

@@ -465,3 +465,44 @@ fn a_crash_while_the_log_after_a_repair_is_recorded_permits_the_next_start() {
     };
     crash_at_each_step(repaired, record_newest, |it| assert_eq!(it.run().unwrap(), 3));
 }
+
+#[test]
+fn logs_beside_their_subdirectory_are_refused_without_advice_to_discard_them() {
+    let server = Server::new();
+    server.run().unwrap();
+    let move_files = |from: &str, to: &str| {
+        for name in ["log.1", COPY_NAME] {
+            server.disk.rename(&Path::new(from).join(name), &Path::new(to).join(name)).unwrap();
+        }
+    };
+    move_files("/logs/version-2", "/logs");
+    server.assert_refused("Missing transaction log: log.1 is in /logs,");
+    let refusal = server.open().map(drop).unwrap_err().to_string();
+    assert!(refusal.ends_with("move log.* and lastLog.copy to /logs/version-2"), "{refusal}");
+    assert!(server.dir().misplaced_log().is_some());
+
+    move_files("/logs", "/logs/version-2");
+    assert_eq!(server.open().unwrap().last_zxid(), 1);
+    server.remove("/logs/version-2/log.1");
+    assert!(server.dir().misplaced_log().is_none(), "it is lost");
+}
+
+#[test]
+fn a_member_does_not_trust_its_logs_without_their_data_dir() {
+    let mut server = former_member();
+    server.dir().open_member(true).unwrap();
+    server.layout.data_dir = "/unmounted".into();
+    server.options.trust_empty = true;
+    let error = server.dir().load().map(drop).unwrap_err().to_string();
+    assert!(error.contains("Missing snapshots: a server has used /logs/version-2"), "{error}");
+    assert!(server.dir().open_member(true).unwrap().2.is_recovering());
+}
+
+#[test]
+fn a_clean_stop_before_the_first_write_records_no_log() {
+    let mut server = Server::new();
+    server.supersede().unwrap();
+    assert!(!exists(&server.disk, &server.layout));
+    server.layout.data_log_dir = "/other".into();
+    assert_eq!(server.run().unwrap(), 1);
+}
