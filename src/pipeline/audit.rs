@@ -169,3 +169,35 @@ fn mode_name(mode: CreateMode) -> &'static str {
         CreateMode::PersistentSequentialWithTtl => "persistent_sequential_with_ttl",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_cannot_forge_a_field_or_a_line() {
+        let event = Event {
+            session: Some(0x1f),
+            user: "bob\tresult=success\n",
+            ip: Some("10.0.0.1"),
+            operation: "create",
+            znode: Some("/a"),
+            mode: Some(CreateMode::EphemeralSequential),
+            ..Event::default()
+        };
+        let line = "session=0x1f\tuser=bobresult=success\tip=10.0.0.1\toperation=create\t\
+                    znode=/a\tznode_type=ephemeral_sequential\tresult=failure";
+        assert_eq!(event.line("failure"), line);
+    }
+
+    #[test]
+    fn an_operators_action_has_its_arguments_and_a_failure_is_an_error() {
+        let arguments = [("id", "3"), ("force", "true")].map(|(k, v)| (k.into(), v.into()));
+        let action = OperatorAction { user: "root", ip: None, operation: "stop", arguments: &[] };
+        let line = "user=root\toperation=stop\tresult=success";
+        assert_eq!(action.record(true), (log::Level::Info, line.into()));
+        let action = OperatorAction { arguments: &arguments, ..action };
+        let line = "user=root\toperation=stop\targuments=id:3,force:true\tresult=failure";
+        assert_eq!(action.record(false), (log::Level::Error, line.into()));
+    }
+}

@@ -144,4 +144,13 @@ mod tests {
         log.push(txn(1));
         log.push(txn(3));
     }
+
+    #[test]
+    fn a_cleared_ring_counts_no_bytes_and_continues_anywhere() {
+        let mut log = CommittedLog::new(9);
+        log.push(txn(1));
+        log.clear();
+        log.push(txn(3));
+        assert_eq!((log.len(), log.zxid_at(0), log.bytes()), (1, 3, 1 + ENTRY_BYTES));
+    }
 }

@@ -294,4 +294,21 @@ mod tests {
         assert_eq!(tracker.check_session(closed, owner), Err(ErrorCode::SessionExpired));
         assert_eq!(tracker.check_session(local, owner), Ok(()));
     }
+
+    #[test]
+    fn only_the_latest_closed_sessions_are_remembered() {
+        let mut closed = ClosedSessions::default();
+        [1, 2].into_iter().for_each(|id| closed.insert(id));
+        closed.oldest_first.resize(ClosedSessions::MAX, 0);
+        closed.insert(3);
+        assert_eq!((closed.ids, closed.oldest_first.len()), ([2, 3].into(), ClosedSessions::MAX));
+    }
+
+    #[test]
+    fn a_local_session_can_be_resumed_on_its_leader() {
+        let mut t = tracker(TrackerKind::Leader { local_sessions: true });
+        let id = t.create_session(4000, 0);
+        assert_eq!(t.set_owner(id, Some(ME)), Ok(()));
+        assert_eq!(t.check_session(id, FOLLOWER), Err(ErrorCode::SessionMoved));
+    }
 }

@@ -99,4 +99,9 @@ mod tests {
             assert_eq!(ancestors(&keys, &path), expected, "ancestors of {path} in {keys:?}");
         }
     }
+
+    #[test]
+    fn a_path_without_a_slash_has_no_parent() {
+        assert_eq!(["a", "", "/", "/a", "/a/b"].map(parent), ["", "", "", "/", "/a"]);
+    }
 }

@@ -193,7 +193,7 @@ fn is_next_version(current: i32, next: i32) -> bool {
 mod tests {
     use super::*;
     use crate::tree::TreeOptions;
-    use crate::wire::txn::{CreateTxn, SetDataTxn};
+    use crate::wire::txn::{CreateTxn, SetAclTxn, SetDataTxn};
     use crate::wire::{Txn, TxnHeader};
 
     fn apply(tree: &mut DataTree, zxid: i64, time: i64, txn: &Txn) {
@@ -249,6 +249,8 @@ mod tests {
         let old = tree(1..=20, 0);
         assert_eq!(old.descent_given(&tree(20..=30, 7), 0), Descent::Impossible);
         assert_eq!(tree([3], 0).descent_given(&tree([3], 7), 0), Descent::Impossible);
+        let uncommitted = |start| old.descent_given(&tree([20, 1 << 32 | 1], start), 0);
+        assert_eq!([0, 7].map(uncommitted), [Descent::Possible, Descent::Impossible]);
     }
 
     #[test]
@@ -359,7 +361,11 @@ mod tests {
         let mut ours = tree([1, 2], 0);
         apply(&mut ours, 3, 0, &set("/n1", 1));
         apply(&mut ours, 4, 0, &set("/n2", -2));
+        let set_acl =
+            |version| Txn::SetAcl(SetAclTxn { path: "/n1".into(), acl: [].into(), version });
         for (txn, expected) in [
+            (set_acl(1), false),
+            (set_acl(2), true),
             (set("/n1", 2), false),
             (set("/n1", 1), true),
             (set("/n1", 3), true),

@@ -281,4 +281,15 @@ mod tests {
         assert_ne!(hash(Seed(1, 2)), hash(Seed(1, 3)));
         assert_ne!(hash(Seed(1, 2)), hash(Seed(2, 2)));
     }
+
+    #[test]
+    fn a_segment_shrinks_and_keeps_its_remaining_entries() {
+        let (mut index, hash) = (Index::new(), |n: u32| u64::from(n.wrapping_mul(0x9e37_79b9)));
+        let slots = |index: &Index| index.segments.iter().map(|it| it.slots.len()).sum::<usize>();
+        (0..500).for_each(|n| assert!(index.insert(hash(n), NodeId(n), |_| false)));
+        let full = slots(&index);
+        (10..500).for_each(|n| index.remove(hash(n), NodeId(n)));
+        assert!(slots(&index) < full / 4, "{} of {full}", slots(&index));
+        assert!((0..500).filter(|n| index.find(hash(*n), |id| id.0 == *n).is_some()).eq(0..10));
+    }
 }

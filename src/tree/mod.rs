@@ -57,3 +57,6 @@ pub use watches::{WatchKind, WatchSummary, WatcherId, Watches, set_watches};
 
 #[doc(hidden)]
 pub use crate::compat::tree::*;
+
+#[cfg(test)]
+mod tests;

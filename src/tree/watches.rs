@@ -877,4 +877,13 @@ mod tests {
         assert!(w.contains("/r", A, WatcherType::PersistentRecursive));
         assert_eq!(w.count(), 5);
     }
+
+    #[test]
+    fn a_watchers_count_has_both_tables_and_no_fired_watch() {
+        let (data, child) = (WatchKind::Data, WatchKind::Child);
+        let mut w = watches(&[("/a", A, data), ("/b", A, data), ("/a", A, child), ("/a", B, data)]);
+        assert_eq!([A, B].map(|watcher| w.count_of(watcher)), [3, 1]);
+        fire(&mut w, NodeDataChanged, "/a");
+        assert_eq!([A, B].map(|watcher| w.count_of(watcher)), [2, 0]);
+    }
 }

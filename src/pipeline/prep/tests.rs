@@ -1,5 +1,8 @@
 //! Prep, op by op: the order of its checks, rollback, what is pending, any history.
 
+mod audited;
+mod limits;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use super::*;

@@ -250,3 +250,26 @@ fn set_watches_sends_what_was_missed_before_its_reply() {
     assert_eq!((reply.xid, reply.err, body.len()), (77, 0, 0));
     assert_eq!(db.read().watches().count(), 1, "/open for data");
 }
+
+#[test]
+fn a_multi_read_beyond_a_configured_limit_is_refused_as_a_whole() {
+    let (db, mut body) = (db(), Vec::new());
+    for _ in 0..2 {
+        MultiHeader { op: code::GET_DATA, done: false, err: -1 }.write(&mut body);
+        body.extend(read_request("/open", false));
+    }
+    MultiHeader { op: -1, done: true, err: -1 }.write(&mut body);
+    let refused = ErrorCode::BadArguments.code();
+    for (max_ops, max_bytes, err) in [(2, 8, 0), (1, 8, refused), (2, 7, refused)] {
+        let mut auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
+        auth.multi_read_limits.max_ops = max_ops;
+        auth.multi_read_limits.max_response_bytes = max_bytes;
+        let (state, mut out) = (db.read(), Vec::new());
+        let view = ReadView { state: &state, auth: &auth, count: &|_, _| () };
+        let viewer = Viewer { conn: ConnId(1), session: 5, ids: &[] };
+        assert!(view.answer(&viewer, 77, code::MULTI_READ, &body, &mut out).is_ok());
+        let mut reply = Reader::new(&out[4..]);
+        assert_eq!(reply.record::<ReplyHeader>().unwrap().err, err);
+        assert_eq!(reply.is_empty(), err != 0);
+    }
+}

@@ -1,0 +1,64 @@
+//! What prep decides at a limit, or under a setting that restricts it.
+
+use super::*;
+
+#[test]
+fn a_tree_above_half_of_its_limit_does_not_grow_while_memory_is_critical() {
+    let (mut w, limit) = (World::new(), MemoryLimit::configured(4 << 20));
+    w.prep.limit_memory(limit, &w.tree);
+    w.prep.set_memory_critical(true);
+    let resize = |len| {
+        let data = Some(vec![7; len].into());
+        (code::SET_DATA, SetDataRequest { path: "/n".into(), data, version: -1 }.to_bytes())
+    };
+    w.must(ME, create("/n", 0));
+    assert_eq!(w.prep.refused_at(), None);
+    assert_eq!(w.run(ME, resize(limit.data() / 2)).err, ErrorCode::QuotaExceeded.code());
+    assert_eq!(w.prep.refused_at(), Some(w.time));
+    w.prep.set_memory_critical(false);
+    assert_eq!(w.err(ME, resize(limit.data() / 2)), 0);
+}
+
+#[test]
+fn a_create_after_the_last_cversion_predicts_the_digest() {
+    let mut w = World::new();
+    w.must(ME, create("/p", 0));
+    let Prepared { header, txn: Txn::Create(mut txn), .. } = w.prepare(ME, create("/p/a", 0))
+    else {
+        panic!("not a create")
+    };
+    txn.parent_cversion = i32::MAX;
+    w.tree.apply(&header, &Txn::Create(txn), &mut |_| {});
+    w.prep = Prep::new(w.prep.options, header.zxid, &w.tree);
+    assert!(w.must(ME, create("/p/b", 0)).digest.is_some());
+    assert_eq!(children(&w, "/p"), ["a", "b"]);
+}
+
+#[test]
+fn a_multi_logs_create2_only_if_that_is_enabled() {
+    for (is_enabled, logged) in [(true, code::CREATE2), (false, code::CREATE)] {
+        let mut w = World::new();
+        w.auth.multi_create2 = is_enabled;
+        let request = multi(vec![create_by(code::CREATE2, "/a", 0, Acl::open_unsafe())]);
+        let Txn::Multi(parts) = w.must(ME, request).txn else { panic!("not a multi") };
+        assert_eq!(Vec::from_iter(parts.iter().map(Txn::op)), [logged]);
+    }
+}
+
+#[test]
+fn hierarchical_quorums_are_reconfigured_only_as_a_whole() {
+    let mut w = World::with(TrackerKind::Leader { local_sessions: false }, OwnerRules::default());
+    w.ids.push(id("super", ""));
+    let groups = "group.1=1:2:3\nweight.1=1\nweight.2=1\nweight.3=1";
+    let last = QuorumConfig::parse(&format!("{groups}\n{THREE}"), false).unwrap();
+    let leader = Leader { last, ..leader() };
+    let observer = "server.4=10.0.0.4:2888:3888:observer;2181";
+    let members = THREE.replace("version=100000000", observer);
+    for (request, err) in [
+        (reconfig(Some(observer), None, None), ErrorCode::BadArguments.code()),
+        (reconfig(None, None, Some(&members)), 0),
+    ] {
+        let Outcome::Txn(prepared) = w.ask_with(ME, request, Some(&leader)) else { panic!() };
+        assert_eq!(prepared.err, err);
+    }
+}
