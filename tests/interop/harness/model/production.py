@@ -80,8 +80,9 @@ class ProductionExecutor(Executor):
         """Clients and Prometheus learn of a host when it starts, and forget it at a check."""
         start, lacks_quorum = time.monotonic(), self._lacks_quorum()
         super()._perform_step(step)
+        if lacks_quorum and step[0] != "check":
+            self._downtime += time.monotonic() - start
         if step[0] == "start":
-            self._downtime += time.monotonic() - start if lacks_quorum else 0
             self._announce([*self._known_hosts, *step[1]])
         elif step[0] == "delete":
             # The leader must send all data to each of these hosts.
