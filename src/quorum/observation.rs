@@ -13,6 +13,32 @@ pub enum Observation<'a> {
     SnapshotSync {
         learner: i64,
     },
+    Applied(Rule),
+}
+
+/// The rules by which a learner discards or refuses data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rule {
+    /// After a digest mismatch, it reloads its files and looks for another leader.
+    MismatchReload,
+    /// After a digest mismatch, it gives up its history.
+    MismatchResync,
+    /// After a digest mismatch that proves nothing, it requests a snapshot.
+    MismatchSnapshot,
+    /// It refuses a TRUNC that would discard a committed transaction.
+    TruncationRefused,
+    /// It refuses a snapshot that cannot descend from its tree.
+    SnapshotRefused,
+    /// A reload has found corrupt files.
+    CorruptReload,
+    /// It refuses a leader that reuses zxids.
+    EpochRefused,
+}
+
+impl Rule {
+    pub(crate) fn report(self) {
+        Observation::Applied(self).report();
+    }
 }
 
 /// Receives the observations of all threads, as a logger would.

@@ -20,7 +20,7 @@ use crate::quorum::leader::LinkId;
 use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
-use crate::quorum::observation::violation;
+use crate::quorum::observation::{Rule, violation};
 use crate::wire::data_report::Condition;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
@@ -290,6 +290,7 @@ impl Replica {
     fn on_learner_ended(&mut self, reason: &str, out: &mut Outputs) {
         let following = self.role.following();
         if let Some(core) = following.core.as_ref().filter(|core| core.leader_reuses_zxids()) {
+            Rule::EpochRefused.report();
             self.sync.reject_epoch(core.epoch(), self.now);
             // The leader has reused zxids that this server has passed already. Its last zxid
             // overstates its history, so it must not vote with that.
@@ -454,6 +455,7 @@ impl Replica {
     pub(super) fn on_tree_replaced(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         // A reload gives zxid −1 if the files are damaged.
         if cx.db.tree.last_zxid() == -1 && !self.recovery.is(Condition::New) {
+            Rule::CorruptReload.report();
             self.mark_damaged();
             if matches!(self.role, Role::Following(_)) {
                 return self.step_down("the data directory is corrupt", out);

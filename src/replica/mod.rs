@@ -77,7 +77,7 @@ mod test_access;
 /// Private items for this repository's tests. They can change in any release.
 #[cfg(feature = "internals")]
 pub mod internals {
-    pub use crate::quorum::observation::{OBSERVER, Observation};
+    pub use crate::quorum::observation::{OBSERVER, Observation, Rule};
     pub use crate::replica::driver::{Driver, Host, Input, Output};
     pub use crate::replica::ensemble::choosing_id::set_identity;
     pub use crate::session::lease::lease_limit;

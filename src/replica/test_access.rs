@@ -18,6 +18,11 @@ pub fn failback_alerts(replica: &Replica) -> Vec<String> {
     replica.ignored_data_alert().into_iter().chain(replica.discarded_writes_alert()).collect()
 }
 
+/// False for a tree that was emptied to make room for its replacement. It keeps its digest.
+pub fn has_data(tree: &DataTree) -> bool {
+    tree.has_data()
+}
+
 /// For startup, if `initialMembership` is set.
 pub fn with_initial_membership(replica: Replica, is_initial: bool) -> Replica {
     replica.with_initial_membership(is_initial)

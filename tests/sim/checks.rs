@@ -9,7 +9,8 @@ use ironkeeper::storage::LogCommand;
 use ironkeeper::tree::{DataTree, TreeOptions};
 use ironkeeper::wire::{ErrorCode, Reader, Record, Stat, Txn, TxnRecord, code, epoch_of};
 
-use super::commits::Commits;
+use super::canary::Canary;
+use super::commits::{Commits, Served};
 use super::world::{MS, Time};
 
 /// A transaction that some server has logged.
@@ -65,6 +66,7 @@ pub struct Checks {
     /// Disks were replaced, and with them went what quorums had promised: there may be two
     /// histories now. What is asked of servers then stands in `disks.rs`.
     pub memory_lost: bool,
+    pub canary: Canary,
     proposals: Proposals,
     /// The sessions whose close by a client or operator a leader has proposed, with that epoch.
     closing: BTreeSet<(i64, i64)>,
@@ -110,13 +112,15 @@ impl Checks {
 
     /// Every server that is at a zxid has the same tree there.
     pub fn applied(&mut self, s: usize, tree: &DataTree) {
-        if self.memory_lost {
+        if self.memory_lost || self.canary.hides_copy(tree) {
             return;
         }
-        let (zxid, digest) = (tree.last_zxid(), tree.digest());
+        let (zxid, digest) = (tree.last_zxid(), self.canary.intact_digest(tree));
         let known = *self.digests.entry(zxid).or_insert(digest);
         assert_eq!(digest, known, "server {} has another tree at {zxid:#x}", s + 1);
-        assert_eq!(tree.digest_mismatches(), 0, "server {} at {zxid:#x}", s + 1);
+        if !self.canary.may_alarm(s) {
+            assert_eq!(tree.digest_mismatches(), 0, "server {} at {zxid:#x}", s + 1);
+        }
     }
 
     /// A server serves what it has applied.
@@ -124,7 +128,12 @@ impl Checks {
         if self.memory_lost {
             return;
         }
-        self.commits.serves(s, tree, &self.proposals);
+        self.commits.serves(s, self.served(tree), &self.proposals);
+    }
+
+    /// Only the canary is exempt from the comparison with the committed history.
+    fn served(&self, tree: &DataTree) -> Served {
+        Served::new(tree, self.canary.intact_digest(tree))
     }
 
     /// An established leader tells a learner that this is committed.
@@ -141,7 +150,7 @@ impl Checks {
             return;
         }
         let logged = self.logged[&s];
-        self.commits.established((s, inc), logged, tree, &self.proposals);
+        self.commits.established((s, inc), logged, self.served(tree), &self.proposals);
     }
 
     /// One history: a zxid means the same transaction, after the same one, everywhere; and an
@@ -307,7 +316,7 @@ impl Checks {
 
     /// What a server would start with.
     pub fn kept(&self, s: usize, tree: &DataTree) {
-        self.commits.kept(s, tree, &self.proposals);
+        self.commits.kept(s, Served::new(tree, tree.digest()), &self.proposals);
     }
 
     /// Everything that clients were told is part of the history that ends at `last`; applied to an

@@ -309,7 +309,8 @@ impl World {
 
     fn ask_something(&mut self, c: usize) {
         let number = self.clients[c].next_number;
-        let key = format!("/ké{}", self.rng.below(4));
+        let prefix = if self.knobs.has_ascii_paths { "/k" } else { "/ké" };
+        let key = format!("{prefix}{}", self.rng.below(4));
         let data = Some(format!("{c}.{number}").into_bytes().into_boxed_slice());
         let acl = Some(Acl::open_unsafe());
         let create = |path: &str, flags| CreateRequest {

@@ -28,6 +28,19 @@ impl State {
     }
 }
 
+/// A server's tree, for comparison with the chain.
+#[derive(Clone, Copy)]
+pub struct Served {
+    zxid: i64,
+    state: State,
+}
+
+impl Served {
+    pub fn new(tree: &DataTree, digest: i64) -> Self {
+        Self { zxid: tree.last_zxid(), state: State { nodes: digest, ..State::of(tree) } }
+    }
+}
+
 pub struct Commits {
     /// The state at each zxid of the chain.
     chain: BTreeMap<i64, State>,
@@ -93,7 +106,7 @@ impl Commits {
         &mut self,
         (s, inc): (usize, u64),
         logged: i64,
-        tree: &DataTree,
+        tree: Served,
         proposals: &Proposals,
     ) {
         let epoch = self.epochs.get(&s).copied().unwrap_or_default();
@@ -107,13 +120,13 @@ impl Commits {
              is {committed:#x}",
             s + 1
         );
-        assert_eq!(logged, tree.last_zxid(), "server {} leads with part of its log", s + 1);
+        assert_eq!(logged, tree.zxid, "server {} leads with part of its log", s + 1);
         self.serves(s, tree, proposals);
     }
 
     /// A server serves this tree: all that is in it is committed.
-    pub fn serves(&mut self, s: usize, tree: &DataTree, proposals: &Proposals) {
-        let zxid = tree.last_zxid();
+    pub fn serves(&mut self, s: usize, tree: Served, proposals: &Proposals) {
+        let zxid = tree.zxid;
         let before = self.served.insert(s, zxid).unwrap_or_default();
         assert!(zxid >= before, "server {} serves {zxid:#x} after {before:#x}", s + 1);
         self.decided(s, zxid, proposals);
@@ -141,8 +154,8 @@ impl Commits {
     }
 
     /// What a server has on disk at the history's end: all that was ever committed.
-    pub fn kept(&self, s: usize, tree: &DataTree, proposals: &Proposals) {
-        let (zxid, last) = (tree.last_zxid(), self.last());
+    pub fn kept(&self, s: usize, tree: Served, proposals: &Proposals) {
+        let (zxid, last) = (tree.zxid, self.last());
         assert!(zxid >= last, "server {} keeps {zxid:#x}, committed is {last:#x}", s + 1);
         self.beyond(s, zxid, proposals);
         if zxid == last {
@@ -154,9 +167,8 @@ impl Commits {
         self.tree.last_zxid()
     }
 
-    fn is_prefix(&self, s: usize, tree: &DataTree) {
-        let zxid = tree.last_zxid();
-        let has = State::of(tree);
+    fn is_prefix(&self, s: usize, tree: Served) {
+        let Served { zxid, state: has } = tree;
         assert_eq!(
             has,
             self.chain[&zxid],

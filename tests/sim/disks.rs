@@ -148,6 +148,44 @@ impl World {
         }
     }
 
+    /// Restores all servers but one voter from `copies`, so that they reuse zxids. That voter is
+    /// partitioned meanwhile. It keeps running, so it knows what was committed, and must keep all.
+    /// The copies must lack an acknowledged znode, whose parent no client changes.
+    pub fn restore_all_but_one(&mut self, copies: &[MemDisk]) {
+        self.quiesce();
+        self.check_no_alarm();
+        self.checks.memory_lost = true;
+        let running = self.draw_voters(1)[0];
+        self.isolate(running);
+        let restored = Vec::from_iter((0..self.servers.len()).filter(|s| *s != running));
+        for &s in &restored {
+            self.crash(s, Unsynced::Kept);
+            self.servers[s].replace_disk(copies[s].copy());
+        }
+        let records = self.on_disks(&self.checks.acked_records().collect());
+        self.wait(2 * SECOND);
+        // The servers would reject clients that have seen a higher zxid.
+        self.conns.clear();
+        self.clients.iter_mut().for_each(|client| *client = Client::new());
+        restored.into_iter().for_each(|s| self.start(s));
+        self.busy = true;
+        self.serves_again();
+        let delay = self.rng.pick(&[0, SECOND]);
+        self.wait(delay);
+        let required = MustSurvive { records, znodes: self.served_znodes(), ..Default::default() };
+        // Without these, the next leader needs the vote of the server that kept running.
+        let voters = (0..self.knobs.voters).filter(|s| *s != running);
+        let count = self.rng.pick(&[0, self.knobs.voters / 2]);
+        let down = Vec::from_iter(voters.take(count));
+        down.iter().for_each(|s| self.crash(*s, Unsynced::Kept));
+        self.heal(0);
+        self.wait(SECOND);
+        down.into_iter().for_each(|s| self.start(s));
+        self.settle();
+        self.check_survived(&required);
+        assert!(!trace::alarms(0).is_empty(), "acknowledged writes were discarded silently");
+    }
+
     fn waits_without_intact_quorum(&mut self) -> bool {
         let since = self.now;
         !self.run(since + TIMEOUT, |w| w.checks.acked_since(since))

@@ -14,7 +14,7 @@ use super::trace::{self, trace};
 use super::world::{Action, MS, SECOND, TICK_MS, Time, World};
 
 /// How long a healed ensemble may take to serve and agree.
-const PATIENCE: Time = 40 * SECOND;
+pub const PATIENCE: Time = 40 * SECOND;
 
 /// Every session that is not heard of has expired by then: the longest time-out is 3 s, and what is
 /// left of a tick may come to it on a slow clock.
@@ -211,6 +211,9 @@ impl World {
         if self.knobs.has_bounds {
             return self.outages();
         }
+        if let Some(cause) = self.knobs.divergence {
+            return self.history_with_divergence(cause);
+        }
         let end = SECOND + self.knobs.chaos;
         let loss = self.knobs.loss;
         let copies = loss.map(|_| self.copy_disks(end)).unwrap_or_default();
@@ -249,7 +252,7 @@ impl World {
         self.check_history();
     }
 
-    fn check_history(&mut self) {
+    pub fn check_history(&mut self) {
         self.check_configs_on_disk();
         let first = self.member_servers().next().expect("a member");
         let member = self.servers[first].process.as_ref().expect("everybody is up");
@@ -338,7 +341,7 @@ impl World {
         }
     }
 
-    fn heal_everything(&mut self) {
+    pub fn heal_everything(&mut self) {
         self.chaos = false;
         trace!(self.now, "everything heals");
         self.blocked.clear();

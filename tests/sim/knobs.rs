@@ -6,6 +6,7 @@ use ironkeeper::replica::Replica;
 use super::damage::{DAMAGES, Damage};
 use super::differential::Incident;
 use super::disks::DiskLoss;
+use super::divergence::Cause;
 use super::environment::Environment;
 use super::rng::Rng;
 use super::rounds::Rounds;
@@ -155,6 +156,12 @@ pub struct Knobs {
     pub loss: Option<DiskLoss>,
     /// The kinds of file damage that occur.
     pub damages: Vec<Damage>,
+    /// Present in the histories of `divergence.rs`.
+    pub divergence: Option<Cause>,
+    /// `readonlymode.enabled`.
+    pub read_only_mode: bool,
+    /// Otherwise the servers must allow for the digests of Java's charsets.
+    pub has_ascii_paths: bool,
     /// `failoverTimeoutMs`.
     pub failover_ms: i64,
     /// One server has memory for only a few znodes.
@@ -233,6 +240,9 @@ impl Knobs {
             static_client_port: rng.chance(500),
             loss: None,
             damages: Vec::new(),
+            divergence: None,
+            read_only_mode: false,
+            has_ascii_paths: false,
             has_small_member: false,
             failover_ms: rng.pick(&[0, 150, 150, 400, 400, 3_000]),
             legacy: 0,
@@ -254,12 +264,16 @@ impl Knobs {
             knobs.voters = rng.pick(&[3, 3, 3, 2, 5]);
             knobs.spares = rng.range(0, 2) as usize;
         }
-        knobs.legacy = match rng.below(8) {
-            0 => rng.below(1 << knobs.servers()),
-            1 | 2 => (knobs.observers as u64) << knobs.voters,
-            _ => 0,
-        };
+        knobs.legacy = knobs.draw_legacy(rng);
         knobs
+    }
+
+    fn draw_legacy(&self, rng: &mut Rng) -> u64 {
+        match rng.below(8) {
+            0 => rng.below(1 << self.servers()),
+            1 | 2 => (self.observers as u64) << self.voters,
+            _ => 0,
+        }
     }
 
     pub fn limit_memory(&self, s: usize, replica: Replica) -> Replica {

@@ -13,7 +13,9 @@
 //! `SIM_FROM=6000000000 …`                       rounds of membership changes (`rounds.rs`)
 //! `SIM_FROM=7000000000 …`                       rounds with clients that move
 //! `SIM_FROM=8000000000 …`                       rounds that begin with a sole voter
+//! `SIM_FROM=9000000000 …`                       data that diverges silently (`divergence.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
+//! `SIM_STRICT=1 …`                              fails for the known defects of `divergence.rs`
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
 //! `SIM_SHARD=2/4 …`                             the second quarter of the seeds of each kind
@@ -22,6 +24,7 @@
 //! README.md describes what it detects.
 
 mod bounds;
+mod canary;
 mod checks;
 mod clients;
 mod commits;
@@ -29,6 +32,7 @@ mod coverage;
 mod damage;
 mod differential;
 mod disks;
+mod divergence;
 mod ensemble_id;
 mod environment;
 mod failover;
@@ -257,6 +261,13 @@ fn rounds_with_a_sole_voter() {
     }
 }
 
+#[test]
+fn histories_with_diverged_data() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        run(divergence::SEEDS + offset(), share(5));
+    }
+}
+
 fn lists_all_failures() -> bool {
     ["SIM_ALL", "SIM_LONG"].iter().any(|name| std::env::var_os(name).is_some())
 }
@@ -331,7 +342,9 @@ fn check_coverage(coverage: &Coverage, from: u64, count: u64) {
     if count >= HISTORIES && from < disks::SEEDS {
         assert_eq!(coverage.lacking(count), Vec::<String>::new(), "too little was seen");
     }
-    if count >= REPRESENTATIVE && from >= rounds::MEMBERSHIP_SEEDS {
+    if count >= REPRESENTATIVE && from >= divergence::SEEDS {
+        divergence::check_coverage(coverage, count);
+    } else if count >= REPRESENTATIVE && from >= rounds::MEMBERSHIP_SEEDS {
         let has_moves = (rounds::MOVING_CLIENT_SEEDS..rounds::SOLE_VOTER_SEEDS).contains(&from);
         let events = if has_moves { coverage.sessions_moved / 10 } else { coverage.reconfigs };
         assert!(

@@ -235,13 +235,19 @@ impl Host for Batch<'_> {
     }
 
     fn stepped(&mut self, replica: &Replica, cx: Cx<'_>, commands: &[Command]) {
-        let World { servers, checks, bounds, coverage, now, .. } = self.world;
+        let World { servers, checks, bounds, coverage, now, knobs, .. } = self.world;
         self.leads_since = None;
         let Some(p) = &mut servers[self.s].process else { return };
         replica.check_invariants(cx);
+        checks.canary.observe(self.s, &cx.db.tree, p.listening.is_some());
+        if self.s >= knobs.voters && !p.in_step && checks.canary.may_alarm(self.s) {
+            // After a divergence, an observer starts over from its files or from a snapshot.
+            checks.observer_starts(self.s);
+        }
         for command in commands {
             let Command::Report(report) = command else { continue };
-            let was_in_step = std::mem::replace(&mut p.in_step, !report.mode.is_empty());
+            let is_in_step = !report.mode.is_empty() && report.mode != "read-only";
+            let was_in_step = std::mem::replace(&mut p.in_step, is_in_step);
             if report.mode == "leader" && !was_in_step {
                 checks.established(self.s, p.inc, &cx.db.tree);
                 // It proposes the writes of held connections before this report is carried out.
@@ -417,6 +423,7 @@ fn node_settings(id: i64, knobs: &Knobs, rng: &mut Rng) -> NodeSettings {
         }),
         local_sessions: knobs.local_sessions,
         local_sessions_upgrading: true,
+        read_only_mode: knobs.read_only_mode,
         sync_limits: knobs.sync_limits,
         last_counter: knobs.last_counter,
         log_backlog: knobs.log_backlog,
@@ -691,7 +698,8 @@ impl World {
         let Some(p) = &mut self.servers[s].process else { return };
         let inc = p.inc;
         match command {
-            Command::Serve { .. } => {
+            Command::Serve { read_only: true } => self.becomes_read_only(s),
+            Command::Serve { read_only: false } => {
                 p.serving = true;
                 self.coverage.resumed_connections += self.open_connections(s).count() as u64;
                 self.damaged.serves(s);

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Arguments;
 
-use ironkeeper::replica::internals::{OBSERVER, Observation};
+use ironkeeper::replica::internals::{OBSERVER, Observation, Rule};
 
 thread_local! {
     /// What servers logged at level ERROR, or about a divergence.
@@ -13,6 +13,9 @@ thread_local! {
     static NO_INTACT_QUORUM: Cell<bool> = const { Cell::new(false) };
     /// Who was sent a whole tree.
     static REPLACED: RefCell<BTreeSet<usize>> = const { RefCell::new(BTreeSet::new()) };
+    /// The rules that each server has applied, in order.
+    static RULES: RefCell<Vec<(usize, Rule)>> = const { RefCell::new(Vec::new()) };
+    static EXPECTS_VIOLATION: Cell<bool> = const { Cell::new(false) };
     static LINES: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
     static NOW: RefCell<(u64, usize)> = const { RefCell::new((0, 0)) };
 }
@@ -63,7 +66,20 @@ pub fn was_replaced(server: usize) -> bool {
     REPLACED.with(|replaced| replaced.borrow().contains(&server))
 }
 
+/// How often server number `server` has applied this rule, or any server (0).
+pub fn times_applied(server: usize, rule: Rule) -> u64 {
+    let matches = |it: &&(usize, Rule)| (server == 0 || it.0 == server) && it.1 == rule;
+    RULES.with_borrow(|rules| rules.iter().filter(matches).count() as u64)
+}
+
+/// The simulator has sent a packet that no IronKeeper server would send.
+pub fn expect_violation() {
+    EXPECTS_VIOLATION.set(true);
+}
+
 pub fn forget_alarms() {
+    RULES.with_borrow_mut(Vec::clear);
+    EXPECTS_VIOLATION.set(false);
     REPLACED.with(|replaced| replaced.borrow_mut().clear());
     NO_INTACT_QUORUM.set(false);
     ALARMS.with(|alarms| alarms.borrow_mut().clear());
@@ -92,7 +108,12 @@ fn alarm(text: String) {
 
 fn observe(observation: Observation<'_>) {
     match observation {
-        Observation::ProtocolViolation(reason) => panic!("protocol violation: {reason}"),
+        Observation::ProtocolViolation(reason) => {
+            assert!(EXPECTS_VIOLATION.take(), "protocol violation: {reason}");
+        }
+        Observation::Applied(rule) => {
+            RULES.with_borrow_mut(|rules| rules.push((NOW.with_borrow(|turn| turn.1), rule)));
+        }
         Observation::Divergence => alarm("divergence".into()),
         Observation::NoIntactQuorum => NO_INTACT_QUORUM.set(true),
         Observation::SnapshotSync { learner } => {

@@ -18,7 +18,7 @@ use super::network::{Dial, Pair, Wire};
 use super::rng::Rng;
 use super::server::Server;
 use super::trace::{self, trace};
-use super::{differential, disks, operators, outages, reconfig, rounds};
+use super::{differential, disks, divergence, operators, outages, reconfig, rounds};
 
 /// µs since the history began.
 pub type Time = u64;
@@ -164,7 +164,9 @@ impl World {
     pub fn new(seed: u64, limit: impl FnOnce(&mut Knobs)) -> Self {
         let mut rng = Rng::new(seed);
         let mut knobs = Knobs::draw(&mut rng);
-        if seed >= rounds::MEMBERSHIP_SEEDS {
+        if seed >= divergence::SEEDS {
+            knobs.draw_divergence(seed, &mut rng);
+        } else if seed >= rounds::MEMBERSHIP_SEEDS {
             knobs.draw_rounds(seed, &mut rng);
         } else if seed >= operators::SEEDS {
             knobs.draw_operator(&mut rng);

@@ -4,7 +4,7 @@
 //! [`Divergence`]: crate::quorum::divergence::Divergence
 
 use crate::quorum::divergence::{Leadership, Remedy};
-use crate::quorum::observation::Observation;
+use crate::quorum::observation::{Observation, Rule};
 use crate::replica::{Cx, Draining, Now, Outputs, Replica, Role};
 use crate::tree::{DataTree, Descent};
 use crate::wire::data_report::Condition;
@@ -139,6 +139,7 @@ impl Replica {
     pub(in crate::replica) fn review_truncation(&mut self, zxid: i64, now: Now, out: &mut Outputs) {
         let lacking = self.leadership().filter(|it| self.divergence.lacks_committed(*it, zxid));
         let Some(leadership) = lacking else { return };
+        Rule::TruncationRefused.report();
         log::error!(
             "Leader lacks committed transactions: the history of server {} ends at {zxid:#x}, but \
              this server has seen {:#x} committed. It gives them up only for a quorum, and then \
@@ -181,6 +182,7 @@ impl Replica {
             let has_quorum = self.prevails(leadership) && self.divergence.has_differed_from(leader);
             self.divergence.differs(leadership, has_quorum, now.mono)
         } else if self.divergence.may_differ(leadership) {
+            Rule::MismatchSnapshot.report();
             self.sync.require_snapshot();
             Observation::Divergence.report();
             return self.step_down("digests cannot be compared: requesting a snapshot", out);
@@ -189,12 +191,16 @@ impl Replica {
         };
         match remedy {
             Remedy::LookElsewhere => {
+                Rule::MismatchReload.report();
                 if let Role::Following(following) = &mut self.role {
                     following.needs_reload = true;
                 }
                 self.step_down(&unresolved_divergence(leader), out);
             }
-            Remedy::TakeOver => self.resync_from(leader, out),
+            Remedy::TakeOver => {
+                Rule::MismatchResync.report();
+                self.resync_from(leader, out);
+            }
             Remedy::GoOn => log::warn!(
                 "Digests are not matching even after a snapshot from server {leader}; they are not \
                  compared for the rest of epoch {:#x}. A Java server computes other digests for \
@@ -218,6 +224,7 @@ impl Replica {
         let refusal = if !self.gives_up_history()
             && let Some(reason) = self.rejection_reason(theirs, cx)
         {
+            Rule::SnapshotRefused.report();
             reason
         } else if is_rolled_back && self.snapshots.is_running() {
             // That snapshot is of the old history, and would end up among the files of the new one.

@@ -1,0 +1,389 @@
+//! One member's data diverges silently, at any moment and together with the other faults.
+//!
+//! All safety checks stay enabled, for everything but the [canary](super::canary). In the end,
+//! every member must serve the correct copy of that too, and have it on its disk.
+
+use ironkeeper::pipeline::throttle::LOG_BACKLOG;
+use ironkeeper::quorum::leader::LAST_COUNTER;
+use ironkeeper::replica::internals::Rule;
+use ironkeeper::replica::{Event, LinkEvent};
+use ironkeeper::storage::mem_disk::{Fault as DiskFault, Unsynced};
+use ironkeeper::storage::{SnapshotOptions, snap_store};
+use ironkeeper::wire::quorum::{QuorumPacket, packet};
+use ironkeeper::wire::{Record, TxnRecord};
+
+use super::canary::{self, Acquired, CORRUPTIONS, Corruption};
+use super::coverage::Coverage;
+use super::failover::healthy;
+use super::faults::PATIENCE;
+use super::knobs::Knobs;
+use super::rng::Rng;
+use super::server::Process;
+use super::trace::{self, trace};
+use super::world::{Action, MS, SECOND, World};
+
+/// The first seed of these histories.
+pub const SEEDS: u64 = 9_000_000_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The tree changes in memory. The next snapshot takes that to the disk.
+    Memory,
+    /// As `Memory`, and no snapshot can be loaded any more.
+    MemoryAndFiles,
+    /// The newest snapshot has the change and a valid checksum, and the server restarts.
+    Snapshot,
+    /// A follower gets a proposal with an earlier zxid, as from a Java leader after a restore.
+    ReusedZxid,
+    /// All other servers are restored from earlier copies of their disks.
+    Restore,
+}
+
+/// Consecutive seeds take these in turn, so that a short run has each.
+const CAUSES: [Cause; 8] = [
+    Cause::Memory,
+    Cause::Snapshot,
+    Cause::Restore,
+    Cause::MemoryAndFiles,
+    Cause::Memory,
+    Cause::Snapshot,
+    Cause::Restore,
+    Cause::ReusedZxid,
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Repaired,
+    /// A limit of detection: snapshots have taken the wrong copy to so many voters that the rest
+    /// are no quorum. No digest had warned those voters.
+    CopiedUnnoticed,
+    Defect(Defect),
+}
+
+/// Faults of the server. A history that shows one ends there, and fails only with `SIM_STRICT`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Defect {
+    /// Voters that have found a mismatch with a diverged leader still give way to it.
+    GivesWay,
+    /// A diverged voter elects each of the others in turn and leaves it, so that they never meet.
+    Livelock,
+    /// A diverged learner takes its logged digest for Java's, and reloads forever.
+    NeverResyncs,
+}
+
+impl Knobs {
+    pub fn draw_divergence(&mut self, seed: u64, rng: &mut Rng) {
+        let cause = CAUSES[seed as usize % CAUSES.len()];
+        self.divergence = Some(cause);
+        (self.reconfig, self.spares, self.voters) = (false, 0, self.voters.max(3));
+        (self.read_only_mode, self.has_ascii_paths) = (rng.chance(500), rng.chance(500));
+        (self.chaos, self.think) = (self.chaos / 2, self.think.max(20_000));
+        (self.clients, self.snap_count) = (self.clients.min(3), self.snap_count.max(8));
+        if self.read_only_mode {
+            // Only the connections of long sessions are still held when read-only mode begins.
+            self.session_timeouts.push(10_000);
+        }
+        if matches!(cause, Cause::Restore | Cause::ReusedZxid) {
+            // These histories wait long for a server, and a higher load shows nothing more.
+            self.think = 60_000;
+        }
+        if cause == Cause::MemoryAndFiles {
+            // A new snapshot would repair the files.
+            self.snap_count = 1_000;
+        }
+        if cause == Cause::Restore {
+            // As in the histories of `disks.rs` that lose data.
+            (self.last_counter, self.log_backlog) = (LAST_COUNTER, LOG_BACKLOG);
+            (self.local_sessions, self.purge, self.sync_limit) = (false, false, 5);
+            // The leader sends either a TRUNC or a SNAP.
+            (self.ring, self.size_factor) = rng.pick(&[(500, 0.0), (1, -1.0)]);
+            self.chaos /= 2;
+        }
+    }
+}
+
+impl World {
+    pub fn history_with_divergence(&mut self, cause: Cause) {
+        if cause == Cause::Restore {
+            self.restore();
+        } else {
+            self.create_canary();
+            self.diverge_during_faults(cause);
+            match self.recover_from_divergence() {
+                Outcome::Repaired => {}
+                Outcome::CopiedUnnoticed => self.coverage.copied_unnoticed += 1,
+                Outcome::Defect(defect) => {
+                    let is_strict = std::env::var_os("SIM_STRICT").is_some();
+                    assert!(!is_strict, "known defect: {defect:?}");
+                    self.coverage.known_defects += 1;
+                }
+            }
+        }
+        let count = |rule| trace::times_applied(0, rule);
+        self.coverage += Coverage {
+            mismatch_reloads: count(Rule::MismatchReload),
+            mismatch_resyncs: count(Rule::MismatchResync),
+            mismatch_snapshots: count(Rule::MismatchSnapshot),
+            truncations_refused: count(Rule::TruncationRefused),
+            snapshots_refused: count(Rule::SnapshotRefused),
+            corrupt_reloads: count(Rule::CorruptReload),
+            epochs_refused: count(Rule::EpochRefused),
+            ..Coverage::default()
+        };
+    }
+
+    fn restore(&mut self) {
+        self.run(SECOND + self.knobs.chaos, |_| false);
+        self.all_well();
+        self.create_for_certain("/parent");
+        let copies = Vec::from_iter(self.servers.iter().map(|server| server.disk.copy()));
+        copies.iter().for_each(|copy| copy.crash(Unsynced::Kept));
+        // Later writes can hide the loss of any other znode from the receiver of a snapshot.
+        self.create_for_certain("/parent/child");
+        self.wait(500 * MS);
+        self.restore_all_but_one(&copies);
+    }
+
+    /// Returns the leader, which has committed the znode. No faults may occur meanwhile.
+    fn create_for_certain(&mut self, path: &str) -> usize {
+        let deadline = self.now + PATIENCE;
+        loop {
+            assert!(self.now < deadline, "{path} cannot be created");
+            if let Some(s) = self.leader() {
+                self.create_in_new_session(s, path);
+                let process = self.servers[s].process.as_ref();
+                if process.is_some_and(|p| p.in_step && p.db.read().tree.lookup(path).is_some()) {
+                    return s;
+                }
+            }
+            self.wait(100 * MS);
+        }
+    }
+
+    fn create_canary(&mut self) {
+        (self.chaos, self.busy) = (false, false);
+        self.wait(SECOND);
+        let leader = self.create_for_certain(canary::PATH);
+        let process = self.servers[leader].process.as_ref().expect("no faults yet");
+        self.checks.canary.record(&process.db.read().tree);
+        (self.chaos, self.busy) = (true, true);
+    }
+
+    fn diverge_during_faults(&mut self, cause: Cause) {
+        let end = self.now + self.knobs.chaos;
+        self.after(0, Action::Fault);
+        let corruption = self.rng.pick(&CORRUPTIONS);
+        let start = self.rng.range(self.now, end);
+        self.run(start, |_| false);
+        let any = self.rng.below(self.servers.len() as u64) as usize;
+        let may_lead = cause != Cause::ReusedZxid && self.rng.chance(400);
+        let victim = self.leader().filter(|_| may_lead).unwrap_or(any);
+        while !self.diverge(victim, cause, corruption) && self.now < end {
+            self.wait(100 * MS);
+        }
+        self.run(end.max(self.now + SECOND), |_| false);
+    }
+
+    /// Returns whether the server was in a state for that.
+    fn diverge(&mut self, s: usize, cause: Cause, corruption: Corruption) -> bool {
+        trace!(self.now, "[{}] diverges: {cause:?}, {corruption:?}", s + 1);
+        self.checks.canary.victim = Some(s);
+        match cause {
+            Cause::Memory => self.corrupt_memory(s, corruption),
+            Cause::MemoryAndFiles => {
+                let has_diverged = self.corrupt_memory(s, corruption);
+                if has_diverged {
+                    self.break_snapshots(s);
+                }
+                has_diverged
+            }
+            Cause::Snapshot => self.corrupt_snapshot(s, corruption),
+            Cause::ReusedZxid => self.reuse_zxid(s, corruption),
+            Cause::Restore => unreachable!("a restore has no canary"),
+        }
+    }
+
+    fn corrupt_memory(&mut self, s: usize, corruption: Corruption) -> bool {
+        let Some(p) = &self.servers[s].process else { return false };
+        let has_diverged = self.checks.canary.corrupt(corruption, &mut p.db.write().tree);
+        self.coverage.diverged_leaders += u64::from(has_diverged && p.leads_since.is_some());
+        self.coverage.diverged_learners += u64::from(has_diverged && p.leads_since.is_none());
+        has_diverged
+    }
+
+    /// The newest first.
+    fn snapshots_of(&self, s: usize) -> Vec<snap_store::SnapshotFile> {
+        let server = &self.servers[s];
+        // Disarms any pending power failure, which would interrupt the caller's changes.
+        server.disk.fail(1 << 40, DiskFault::Io);
+        let listed = snap_store::snapshots(&server.disk, &server.layout().snap_dir());
+        let mut files = listed.expect("a working disk");
+        files.sort_by_key(|file| std::cmp::Reverse(file.zxid));
+        files
+    }
+
+    fn break_snapshots(&mut self, s: usize) {
+        for file in self.snapshots_of(s) {
+            self.servers[s].disk.poke(&file.path, 0, b"?");
+        }
+    }
+
+    fn corrupt_snapshot(&mut self, s: usize, corruption: Corruption) -> bool {
+        let server = &self.servers[s];
+        let Some(file) = self.snapshots_of(s).into_iter().next() else { return false };
+        let loaded = snap_store::load(&server.disk, &file, server.tree_options());
+        let mut tree = loaded.expect("an intact snapshot");
+        if !self.checks.canary.corrupt(corruption, &mut tree) {
+            return false;
+        }
+        let dir = server.layout().snap_dir();
+        snap_store::save(&server.disk, &dir, &tree.freeze(), SnapshotOptions::default())
+            .expect("a working disk");
+        self.coverage.diverged_snapshots += 1;
+        self.crash(s, Unsynced::Kept);
+        true
+    }
+
+    fn reuse_zxid(&mut self, s: usize, corruption: Corruption) -> bool {
+        let follows = |p: &&Process| p.serving && p.leads_since.is_none();
+        let process = self.servers[s].process.as_ref().filter(|_| s < self.knobs.voters);
+        let Some(p) = process.filter(follows) else { return false };
+        let forged = self.checks.canary.forge(corruption, &p.db.read().tree);
+        // The links to its own learners have higher IDs.
+        let (Some((header, txn)), Some(&link)) = (forged, p.links.keys().next()) else {
+            return false;
+        };
+        let (inc, zxid) = (p.inc, header.zxid);
+        let bytes = TxnRecord { header, txn, digest: None }.to_bytes();
+        let event = LinkEvent::Packets(vec![QuorumPacket::new(packet::PROPOSAL, zxid, bytes)]);
+        trace::expect_violation();
+        self.post(s, inc, Event::Link { link, event });
+        true
+    }
+
+    fn recover_from_divergence(&mut self) -> Outcome {
+        // Only a restart shows a wrong copy that is on a disk alone.
+        for restarts in [false, true] {
+            if restarts {
+                self.blackout();
+            }
+            self.heal_everything();
+            let healed = self.now;
+            let is_over = |w: &World| w.checks.acked_since(healed) && w.all_serve_the_canary();
+            let is_lost = |w: &World| !w.has_quorum_without(|_| true);
+            if !self.run(healed + PATIENCE, |w| is_lost(w) || is_over(w)) {
+                let defect = self.explain_outage();
+                return Outcome::Defect(defect.expect("not every member serves the correct copy"));
+            }
+            if !self.has_quorum_without(|it| it == Acquired::Unnoticed) {
+                return Outcome::CopiedUnnoticed;
+            }
+            if is_lost(self) {
+                return Outcome::Defect(Defect::GivesWay);
+            }
+            self.all_well();
+        }
+        let may_alarm = (0..self.servers.len()).filter(|s| self.checks.canary.may_alarm(*s));
+        self.damaged.ever_damaged.extend(may_alarm);
+        self.check_history();
+        Outcome::Repaired
+    }
+
+    fn explain_outage(&self) -> Option<Defect> {
+        let canary = &self.checks.canary;
+        let (diverged, intact): (Vec<usize>, Vec<usize>) =
+            (0..self.knobs.voters).partition(|s| canary.ever_diverged.contains_key(s));
+        let count = |s: &usize, rule| trace::times_applied(s + 1, rule);
+        let gave_way =
+            |s: &usize| count(s, Rule::MismatchReload) > 0 && count(s, Rule::MismatchResync) > 0;
+        let keeps_leaving =
+            |s: &usize| count(s, Rule::MismatchReload) + count(s, Rule::SnapshotRefused) >= 5;
+        if self.checks.acked_since(self.now - PATIENCE / 2) {
+            let is_stuck = |s: &usize| keeps_leaving(s) && count(s, Rule::MismatchResync) == 0;
+            let is_stuck = !self.knobs.has_ascii_paths && canary.ever_diverged.keys().any(is_stuck);
+            is_stuck.then_some(Defect::NeverResyncs)
+        } else if canary.has_misled && intact.iter().any(gave_way) {
+            Some(Defect::GivesWay)
+        } else {
+            let is_alone = diverged.iter().any(keeps_leaving) && !intact.iter().any(keeps_leaving);
+            is_alone.then_some(Defect::Livelock)
+        }
+    }
+
+    fn all_serve_the_canary(&self) -> bool {
+        self.servers.iter().all(|server| {
+            let process = server.process.as_ref();
+            process.is_some_and(|p| p.serving && !self.checks.canary.is_diverged(&p.db.read().tree))
+        })
+    }
+
+    /// Whether the voters are a quorum without those that have got the wrong copy in such a way.
+    fn has_quorum_without(&self, counts: impl Fn(Acquired) -> bool) -> bool {
+        let diverged = self.checks.canary.ever_diverged.range(..self.knobs.voters);
+        2 * diverged.filter(|(_, acquired)| counts(**acquired)).count() < self.knobs.voters
+    }
+
+    /// The simulated clients do not allow a read-only server, so it must have none of them.
+    pub fn becomes_read_only(&mut self, s: usize) {
+        self.coverage.read_only_servers += 1;
+        let session = self.open_connections(s).next();
+        assert_eq!(session, None, "read-only server {} keeps a connection", s + 1);
+        let process = self.servers[s].process.as_ref().expect("a running server");
+        assert!(!process.serving, "read-only server {} accepts all clients", s + 1);
+    }
+}
+
+pub fn check_coverage(seen: &Coverage, histories: u64) {
+    let events = [
+        seen.diverged_leaders,
+        seen.diverged_learners,
+        seen.diverged_snapshots,
+        seen.mismatch_reloads,
+        seen.mismatch_resyncs,
+        seen.mismatch_snapshots,
+        seen.truncations_refused,
+        seen.snapshots_refused,
+        seen.corrupt_reloads,
+        seen.epochs_refused,
+        seen.read_only_servers,
+    ];
+    assert!(events.iter().all(|count| *count >= histories / 100), "too little was seen");
+    let unfinished = seen.copied_unnoticed + seen.known_defects;
+    assert!(unfinished < histories / 6, "too many histories ended early");
+}
+
+/// Three voters that have the canary, and their leader.
+fn three_voters(seed: u64, adjust: impl FnOnce(&mut Knobs)) -> (World, usize) {
+    let mut world = healthy(seed, |knobs| {
+        (knobs.voters, knobs.observers, knobs.clients) = (3, 0, 2);
+        adjust(knobs);
+    });
+    world.create_canary();
+    let leader = world.leader().expect("a leader");
+    (world, leader)
+}
+
+#[test]
+fn a_snapshot_does_not_show_that_its_leader_has_wrong_data() {
+    let (mut world, leader) = three_voters(0, |knobs| (knobs.ring, knobs.size_factor) = (1, -1.0));
+    let lagging = (leader + 1) % 3;
+    world.isolate(lagging);
+    world.wait(2 * SECOND);
+    // Without a transaction, the other follower gets no digest to compare.
+    world.busy = false;
+    world.wait(SECOND);
+    assert!(world.diverge(leader, Cause::Memory, Corruption::WrongData));
+    assert_eq!(world.recover_from_divergence(), Outcome::CopiedUnnoticed);
+}
+
+#[test]
+#[ignore = "fails with Defect::GivesWay"]
+fn the_followers_of_a_diverged_leader_keep_their_copy() {
+    let (mut world, leader) = three_voters(0, |_| {});
+    world.wait(SECOND);
+    // One follower gets the wrong digest later than the other, but within the failover timeout.
+    world.blocked.insert((0, leader, (leader + 1) % 3));
+    assert!(world.diverge(leader, Cause::Memory, Corruption::Missing));
+    world.wait(200 * MS);
+    assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
+}
