@@ -166,7 +166,8 @@ class LiveChanges(runbooks.Generator):
             self.start_empty([new], Layout(self.hosts, [new]))
         elif starts_first or would_stay_out:
             self.start_empty([new], layout)
-            self.emit("let_join", new)
+            # The manual waits until it serves, unless a voter is down.
+            self.emit("let_join", new, *([] if self.dead else [SYNC_TIMEOUT]))
             self.restart_with(order[0], layout)
         else:
             self.restart_with(order[0], layout)
