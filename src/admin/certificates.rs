@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::facts::AdminContext;
 use crate::config::{ClientAuth, Config, TlsFamily, TlsSettings};
 use crate::tls;
-use crate::tls::member::Certificate;
+use crate::tls::member::{Certificate, ChainEntry};
 
 /// Reloads the stores that have changed, and records the result for alerts and metrics.
 pub(super) fn refresh(context: &AdminContext) {
@@ -16,24 +16,25 @@ pub(super) fn refresh(context: &AdminContext) {
         problems.extend(endpoint.problem);
     }
     // Ports that share a keystore differ while one of them holds back a replacement.
-    let identity = |it: &Certificate| (it.setting.clone(), it.valid.1, it.name.clone());
+    let identity = |it: &ChainEntry| (it.setting.clone(), it.valid.1, it.name.clone());
     certificates.sort_by_key(identity);
     certificates.dedup_by_key(|it| identity(it));
     let mut history = context.history();
-    history.certificates = certificates;
+    history.certificates = first_to_expire(&certificates);
+    history.chains = certificates;
     history.failed_renewal = problems.into_iter().reduce(|all, next| format!("{all}. {next}"));
 }
 
-/// When each keystore's chain expires. [`refresh`] has sorted the `certificates`.
-pub(super) fn expiries(certificates: &[Certificate]) -> impl Iterator<Item = (&str, i64)> {
-    let chains = certificates.chunk_by(|a, b| a.setting == b.setting);
-    chains.map(|chain| (chain[0].setting.as_str(), chain[0].valid.1))
+/// The certificate with which each keystore's chain expires. [`refresh`] has sorted the entries.
+fn first_to_expire(entries: &[ChainEntry]) -> Vec<Certificate> {
+    let first = entries.chunk_by(|a, b| a.setting == b.setting).map(|chain| chain[0].clone());
+    first.map(|it| Certificate { setting: it.setting, name: it.name, ends: it.valid.1 }).collect()
 }
 
 /// Whether a certificate with which clients or peers connect has expired at `now`, in seconds since
 /// the Unix epoch. The others serve only HTTPS, or nothing.
 pub(super) fn blocks_connections(
-    certificates: &[Certificate],
+    certificates: &[ChainEntry],
     context: &AdminContext,
     now: i64,
 ) -> bool {

@@ -22,7 +22,7 @@ use crate::config::{QuorumConfig, ServerSpec};
 use crate::replica::driver::Input;
 use crate::replica::{Replica, ReplicaReport, UnreachableCause};
 use crate::storage::{RealDisk, layout, set_aside};
-use crate::tls::member::Certificate;
+use crate::tls::member::ChainEntry;
 
 /// A normal election finishes within this time.
 const MAX_ELECTION_MS: i64 = 5_000;
@@ -71,7 +71,7 @@ pub struct HealthSnapshot {
     pub autopurge_enabled: bool,
     /// Recent fsyncs that exceeded `fsync.warningthresholdms`.
     pub slow_fsyncs: i64,
-    pub certificates: Vec<Certificate>,
+    pub certificates: Vec<ChainEntry>,
     pub limits: Arc<TreeLimits>,
     /// Seconds since the Unix epoch.
     pub now: i64,
@@ -177,7 +177,7 @@ impl HealthSnapshot {
         };
         let (rejected, slow_fsyncs, certificates) = {
             let history = context.history();
-            (history.refusals().clone(), history.slow_syncs(), history.certificates.clone())
+            (history.refusals().clone(), history.slow_syncs(), history.chains.clone())
         };
         Self {
             leaderless_ms: if is_leaderless { leaderless_ms } else { 0 },
@@ -614,10 +614,10 @@ mod tests {
         health.alerts(&mut |_| true).into_values().collect::<Vec<_>>().join("\n")
     }
 
-    fn certificate(days: i64) -> Vec<Certificate> {
+    fn certificate(days: i64) -> Vec<ChainEntry> {
         let (setting, name) = ("ssl.keyStore.location".to_owned(), "CN=zk1".to_owned());
         let valid = (-365 * 86_400, days * 86_400 + 5);
-        vec![Certificate { setting, name, valid }]
+        vec![ChainEntry { setting, name, valid }]
     }
 
     fn healthy() -> HealthSnapshot {

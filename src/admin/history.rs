@@ -13,7 +13,7 @@ use super::sync_progress::SyncAttempts;
 use super::tree_scan::limits::TreeLimits;
 use crate::base::metrics::{OTHER, SummaryTotal, Totals, sums_by_limit};
 use crate::config::Address;
-use crate::tls::member::Certificate;
+use crate::tls::member::{Certificate, ChainEntry};
 use crate::wire::{epoch_of, epoch_start};
 
 /// The sampling interval.
@@ -44,8 +44,10 @@ pub struct History {
     rejections: RecentCounts,
     rejections_by_limit: RecentCounts,
     slow_fsyncs: RecentCounts,
-    /// The certificates in use at the last check.
+    /// For each keystore in use at the last check, the certificate that expires first.
     pub certificates: Vec<Certificate>,
+    /// All certificates of those keystores whose expiry matters.
+    pub(super) chains: Vec<ChainEntry>,
     /// What was then wrong with a changed keystore or truststore.
     pub(super) failed_renewal: Option<String>,
     /// The result of the last scan of the tree.

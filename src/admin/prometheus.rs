@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::backup_status::BackupStatus;
-use super::certificates;
 use super::facts::{AdminContext, Quota, State};
 use super::health::HealthSnapshot;
 use super::http::{Body, Handler, Request, Response};
@@ -104,7 +103,8 @@ impl Metrics {
         text.single("ironkeeper_unplanned_start_time_seconds", "gauge", &Value::Real(unplanned));
         text.single("set_aside_bytes", "gauge", &Value::Real(self.set_aside_bytes() as f64));
         text.memory(&MemoryUse::of(&self.context, state.node.is_some()));
-        let expiries = certificates::expiries(&health.certificates);
+        let certificates = self.context.history().certificates.clone();
+        let expiries = certificates.iter().map(|it| (it.setting.as_str(), it.ends));
         text.by_key("certificate_end_timestamp_seconds", "gauge", expiries);
         let unreachable =
             sums(health.unreachable.iter().map(|(_, reason)| (reason_label(reason), 1)));

@@ -17,9 +17,20 @@ pub(crate) trait OwnNames: fmt::Debug + Send + Sync {
     fn has_peers(&self) -> bool;
 }
 
-/// A certificate in a chain that this server presents to clients or peers.
+/// The certificate of a keystore's chain that expires first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
+    /// The setting that names its keystore.
+    pub setting: String,
+    /// Its name for messages.
+    pub name: String,
+    /// When it expires, in seconds since the Unix epoch.
+    pub ends: i64,
+}
+
+/// A certificate in a chain that this server presents to clients or peers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ChainEntry {
     /// The setting that names its keystore.
     pub setting: String,
     /// Its name for messages.
@@ -28,7 +39,7 @@ pub struct Certificate {
     pub valid: (i64, i64),
 }
 
-impl Certificate {
+impl ChainEntry {
     pub fn has_expired(&self, now: i64) -> bool {
         self.valid.1 < now
     }
@@ -50,7 +61,7 @@ impl Certificate {
 /// The state of one endpoint.
 pub(crate) struct InUse {
     /// The certificates of its chain whose expiry matters.
-    pub certificates: Vec<Certificate>,
+    pub certificates: Vec<ChainEntry>,
     /// What is wrong with its files, and the remedy.
     pub problem: Option<String>,
 }
@@ -73,7 +84,7 @@ mod tests {
             (-1, -1, Some("has expired")),
         ] {
             let (setting, name, valid) = (String::new(), String::new(), (-days * DAY_SECONDS, 0));
-            let certificate = Certificate { setting, name, valid };
+            let certificate = ChainEntry { setting, name, valid };
             let warning = certificate.expiry_warning(-hours_left * HOUR);
             assert_eq!(warning.as_deref(), expected, "{days} {hours_left}");
         }

@@ -54,7 +54,7 @@ impl Stores {
     /// The certificates of the presented chain whose expiry matters. The dates of a root or a
     /// trusted CA do not, nor those of anything above it. If the truststore does not show where the
     /// peers' trust begins, only the direct issuer counts: a further CA may be a cross-signed root.
-    pub fn expiring(&self, side: Usage, setting: &str) -> Vec<member::Certificate> {
+    pub fn expiring(&self, side: Usage, setting: &str) -> Vec<member::ChainEntry> {
         let chain = self.keys.preferred(side, &self.trust).into_iter().flat_map(|key| &key.cert);
         let chain = Vec::from_iter(chain.filter_map(|der| Certificate::read(der)));
         let has_trusted_issuer =
@@ -63,7 +63,7 @@ impl Stores {
         let max_depth = last.filter(|last| self.verifies_peers || *last == 0).unwrap_or(1);
         let path = chain.iter().enumerate().take(max_depth + 1);
         path.filter(|(depth, it)| *depth == 0 || it.subject != it.issuer)
-            .map(|(_, it)| member::Certificate {
+            .map(|(_, it)| member::ChainEntry {
                 setting: setting.to_owned(),
                 name: label(it),
                 valid: it.valid,
