@@ -58,12 +58,13 @@ impl Status {
         started: Instant,
         follows_failure: bool,
     ) -> Self {
-        Self { follows_failure, ..Self::with(Mailbox::Inputs(inputs), started) }
+        // The time since `started` went into loading the data, and is no time without a leader.
+        let role = Mutex::new((RoleReport::default(), Instant::now()));
+        Self { role, follows_failure, ..Self::with(Mailbox::Inputs(inputs), started) }
     }
 
     fn with(mailbox: Mailbox, started: Instant) -> Self {
-        // The time since `started` went into loading the data, and is no time without a leader.
-        let role = Mutex::new((RoleReport::default(), Instant::now()));
+        let role = Mutex::new((RoleReport::default(), started));
         Self {
             started,
             role,
@@ -201,7 +202,7 @@ mod tests {
     use crate::base::mailbox::{Receiver, UNBOUNDED, mailbox};
     use mio::{Poll, Token, Waker};
 
-    fn events() -> (Sender<Event>, Receiver<Event>) {
+    fn events<T>() -> (Sender<T>, Receiver<T>) {
         let poll = Poll::new().unwrap();
         mailbox(UNBOUNDED, Waker::new(poll.registry(), Token(0)).unwrap())
     }
@@ -209,7 +210,7 @@ mod tests {
     #[test]
     fn loading_the_data_does_not_count_as_time_without_a_role() {
         const LOAD: Duration = Duration::from_secs(3_600);
-        let status = Status::new(events().0, Instant::now() - LOAD);
+        let status = Status::of_server(events().0, Instant::now() - LOAD, false);
         assert!(status.uptime_ms() < LOAD.as_millis() as i64);
     }
 
