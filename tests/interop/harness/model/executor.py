@@ -62,6 +62,8 @@ def perform(kind: str, steps: Sequence[Step]) -> Failure | None:
 
 
 class Executor:
+    FILLER = b""
+
     def __init__(self, kind: str) -> None:
         self.lab, self.kind = zk.Lab(), kind
         self.options: Sequence[str] = ()
@@ -254,7 +256,7 @@ class Executor:
 
     def snapshot(self) -> None:
         """Sends filler transactions until every server has all kept writes in a snapshot."""
-        filler = (wire.SET_DATA, wire.string("/") + wire.i32(0) + wire.i32(-1))
+        filler = (wire.SET_DATA, wire.string("/") + wire.buffer(self.FILLER) + wire.i32(-1))
         first = min(self.running)
         batch = [filler] * (self.running[first].config["snapCount"] // 5)
 

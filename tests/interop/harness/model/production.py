@@ -26,6 +26,8 @@ DEAD_VOTER_ALERT = "IronKeeperVoterUnreachable remains"
 
 
 class ProductionExecutor(Executor):
+    # A snapshot waits until the log has grown by a quarter of its size.
+    FILLER = bytes(5_000)
     site: Site
     bystanders: Bystanders
 
