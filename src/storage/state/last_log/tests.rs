@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use super::*;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
+use crate::storage::snap_store::SnapshotFile;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::{DataTree, Values};
 use crate::wire::{Record as _, Txn, TxnHeader, TxnRecord, code};
@@ -27,6 +28,25 @@ impl Server {
         let layout = Layout::new("/data", Some("/logs".into()));
         let log = LogOptions { preallocate: 0, ..LogOptions::default() };
         Self { disk: MemDisk::new(), layout, options: RecoveryOptions::default(), log }
+    }
+
+    /// A server that has committed transaction 1, and was killed.
+    fn after_one_run() -> Self {
+        let server = Self::new();
+        server.run().unwrap();
+        server
+    }
+
+    /// A member that has logged one transaction.
+    fn former_member() -> Self {
+        let server = Self::new();
+        server.dir().open_member(true).unwrap();
+        server.log_unrecorded(1);
+        server
+    }
+
+    fn use_log_dir(&mut self, dir: &str) {
+        self.layout.data_log_dir = dir.into();
     }
 
     fn dir(&self) -> DataDir<'_> {
@@ -59,9 +79,14 @@ impl Server {
 
     /// Writes one log with these transactions.
     fn write_log(&self, zxids: RangeInclusive<i64>) {
-        let last = zxids.start() - 1;
-        let mut log = TxnLog::new(self.disk.shared(), self.layout.log_dir(), self.log, last);
-        zxids.for_each(|zxid| log.append(zxid, &txn(zxid, 1)));
+        self.write_log_of(zxids, |zxid| txn(zxid, 1));
+    }
+
+    fn write_log_of(&self, zxids: RangeInclusive<i64>, txn: impl Fn(i64) -> Vec<u8>) {
+        let dir = self.layout.log_dir();
+        self.disk.create_dir_all(&dir).unwrap();
+        let mut log = TxnLog::new(self.disk.shared(), dir, self.log, zxids.start() - 1);
+        zxids.for_each(|zxid| log.append(zxid, &txn(zxid)));
         log.commit().unwrap();
     }
 
@@ -71,10 +96,29 @@ impl Server {
         compaction::compact(&self.disk, &self.layout, &tree, self.options.snapshot, &mut 0)
     }
 
+    fn save(&self, tree: &DataTree) -> Result<SnapshotFile> {
+        snap_store::save(&self.disk, &self.layout.snap_dir(), &tree.freeze(), self.options.snapshot)
+    }
+
+    /// Replaces the first log with a snapshot, without updating the record, as Java's purge does.
+    fn purge_first_log(&self) -> SnapshotFile {
+        let snapshot = self.save(&self.open().unwrap()).unwrap();
+        self.remove("/logs/version-2/log.1");
+        snapshot
+    }
+
+    /// For each log directory in turn: a run that ends with a clean stop.
+    fn run_and_stop_in(&mut self, log_dirs: &[&str]) {
+        for log_dir in log_dirs {
+            self.use_log_dir(log_dir);
+            self.run().unwrap();
+            self.supersede().unwrap();
+        }
+    }
+
     /// What a clean stop does.
     fn supersede(&self) -> Result<()> {
-        let tree = self.open()?.freeze();
-        snap_store::save(&self.disk, &self.layout.snap_dir(), &tree, self.options.snapshot)?;
+        self.save(&self.open()?)?;
         supersede(&self.disk, &self.layout)
     }
 
@@ -124,7 +168,7 @@ fn no_crash_locks_out_the_own_directories() {
     crash_at_each_step(Server::new, steps, |mut server| {
         server.run().unwrap();
         server.disk.crash(Unsynced::Lost);
-        server.layout.data_log_dir = "/unmounted".into();
+        server.use_log_dir("/unmounted");
         server.assert_refused("Missing transaction log");
     });
 }
@@ -132,8 +176,7 @@ fn no_crash_locks_out_the_own_directories() {
 #[test]
 fn a_wipe_of_only_logs_and_snapshots_gives_a_new_server() {
     let wiped = || {
-        let server = Server::new();
-        server.run().unwrap();
+        let server = Server::after_one_run();
         server.open().unwrap();
         server.disk.crash(Unsynced::Kept);
         server.remove("/logs/version-2/log.1");
@@ -146,8 +189,7 @@ fn a_wipe_of_only_logs_and_snapshots_gives_a_new_server() {
 #[test]
 fn an_interrupted_recovery_never_replays_a_foreign_log() {
     let foreign = || {
-        let server = Server::new();
-        server.run().unwrap();
+        let server = Server::after_one_run();
         server.compact().unwrap();
         server.run().unwrap();
         server.disk.open(&record_path(&server.layout)).unwrap().sync_data().unwrap();
@@ -170,12 +212,8 @@ fn an_interrupted_recovery_never_replays_a_foreign_log() {
 
 #[test]
 fn another_program_may_purge_the_recorded_log() {
-    let server = Server::new();
-    server.run().unwrap();
-    let tree = server.open().unwrap().freeze();
-    snap_store::save(&server.disk, &server.layout.snap_dir(), &tree, server.options.snapshot)
-        .unwrap();
-    server.remove("/logs/version-2/log.1");
+    let server = Server::after_one_run();
+    server.purge_first_log();
     assert_eq!(server.open().unwrap().last_zxid(), 1);
     server.log_unrecorded(2);
     server.remove("/logs/version-2/lastLog.copy");
@@ -187,12 +225,9 @@ fn another_program_may_purge_the_recorded_log() {
 
 #[test]
 fn a_torn_snapshot_does_not_explain_a_missing_log() {
-    let server = Server::new();
-    server.run().unwrap();
-    let tree = server.open().unwrap().freeze();
+    let server = Server::after_one_run();
+    let saved = server.purge_first_log();
     let (disk, layout) = (&server.disk, &server.layout);
-    let saved = snap_store::save(disk, &layout.snap_dir(), &tree, server.options.snapshot).unwrap();
-    server.remove("/logs/version-2/log.1");
     let problem = || check(disk, layout).unwrap().map(|it| it.problem);
     assert_eq!(problem(), None);
     disk.poke(&saved.path, saved.size as usize - 8, &[0; 8]);
@@ -206,26 +241,17 @@ fn an_unsynced_log_may_be_lost_but_not_its_directory() {
     server.run().unwrap();
     server.remove("/logs/version-2/log.1");
     assert_eq!(server.run().unwrap(), 1);
-    server.layout.data_log_dir = "/unmounted".into();
+    server.use_log_dir("/unmounted");
     server.assert_refused("Missing transaction log");
 }
 
 #[test]
 fn a_standalone_server_needs_its_log_to_become_a_member() {
-    let mut server = Server::new();
-    server.run().unwrap();
-    server.layout.data_log_dir = "/unmounted".into();
+    let mut server = Server::after_one_run();
+    server.use_log_dir("/unmounted");
     assert!(matches!(server.dir().open_member(true), Err(StorageError::Datadir(_))));
-    server.layout.data_log_dir = "/logs".into();
+    server.use_log_dir("/logs");
     assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 1);
-}
-
-/// A member that has logged one transaction.
-fn former_member() -> Server {
-    let server = Server::new();
-    server.dir().open_member(true).unwrap();
-    server.log_unrecorded(1);
-    server
 }
 
 fn has_served_alone(server: &Server) -> bool {
@@ -238,12 +264,10 @@ fn a_standalone_run_counts_only_if_a_client_may_have_written() {
         let zxid = server.open().unwrap().last_zxid() + 1;
         let acl = crate::wire::txn::SetAclTxn { path: "/".into(), acl: [].into(), version: 1 };
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: code::SET_ACL };
-        let mut log =
-            TxnLog::new(server.disk.shared(), server.layout.log_dir(), server.log, zxid - 1);
-        log.append(zxid, &TxnRecord { header, txn: Txn::SetAcl(acl), digest: None }.to_bytes());
-        log.commit().unwrap();
+        let record = TxnRecord { header, txn: Txn::SetAcl(acl), digest: None };
+        server.write_log_of(zxid..=zxid, |_| record.to_bytes());
     };
-    let server = former_member();
+    let server = Server::former_member();
     (0..2).for_each(|_| _ = server.run().unwrap());
     assert!(!has_served_alone(&server), "failed requests change nothing");
 
@@ -253,22 +277,19 @@ fn a_standalone_run_counts_only_if_a_client_may_have_written() {
     server.run().unwrap();
     assert!(has_served_alone(&server), "it has not rejoined since that write");
 
-    let server = former_member();
+    let server = Server::former_member();
     server.run().unwrap();
     server.compact().unwrap();
     server.run().unwrap();
     assert!(has_served_alone(&server), "a part of the log is gone");
 
-    let server = Server::new();
-    server.run().unwrap();
+    let server = Server::after_one_run();
     assert!(has_served_alone(&server), "it has never been a member");
 }
 
 #[test]
 fn a_member_is_rolled_back_without_deleting_the_record() {
-    let server = Server::new();
-    server.dir().open_member(true).unwrap();
-    server.log_unrecorded(1);
+    let server = Server::former_member();
     assert_eq!(server.dir().open_member(true).unwrap().0.last_zxid, 1);
     server.remove("/logs/version-2/log.1");
     for name in ["acceptedEpoch", "currentEpoch", "highWatermark", "memberState"] {
@@ -279,8 +300,7 @@ fn a_member_is_rolled_back_without_deleting_the_record() {
 
 #[test]
 fn a_corrupt_record_is_rewritten() {
-    let server = Server::new();
-    server.run().unwrap();
+    let server = Server::after_one_run();
     let path = record_path(&server.layout);
     let intact = server.disk.peek(&path).unwrap();
     for (offset, byte) in intact.iter().enumerate() {
@@ -292,8 +312,7 @@ fn a_corrupt_record_is_rewritten() {
 
 #[test]
 fn a_restart_and_a_later_log_need_no_fsync() {
-    let server = Server::new();
-    server.run().unwrap();
+    let server = Server::after_one_run();
     let before = server.disk.syncs();
     refresh(&server.disk, &server.layout, 1, Mode::Standalone).unwrap();
     let log = LogId { zxid: 2, checksum: 0 };
@@ -305,7 +324,7 @@ fn a_restart_and_a_later_log_need_no_fsync() {
 fn logs_can_be_deleted_or_replaced_in_the_own_directories() {
     for log_dir in ["/data", "/logs"] {
         let mut server = Server::new();
-        server.layout.data_log_dir = log_dir.into();
+        server.use_log_dir(log_dir);
         server.run().unwrap();
         server.run().unwrap();
         server.remove(&format!("{log_dir}/version-2/log.2"));
@@ -330,7 +349,7 @@ fn no_crash_permits_a_start_without_an_acknowledged_write() {
         server.supersede()
     };
     crash_at_each_step(prepare, steps, |mut server| {
-        server.layout.data_log_dir = "/unmounted".into();
+        server.use_log_dir("/unmounted");
         if let Ok(tree) = server.open() {
             assert!(tree.last_zxid() >= acknowledged.get());
             starts.set(starts.get() + 1);
@@ -342,13 +361,9 @@ fn no_crash_permits_a_start_without_an_acknowledged_write() {
 #[test]
 fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
     let mut server = Server::new();
-    for log_dir in ["/logs", "/unmounted", "/logs"] {
-        server.layout.data_log_dir = log_dir.into();
-        server.run().unwrap();
-        server.supersede().unwrap();
-    }
+    server.run_and_stop_in(&["/logs", "/unmounted", "/logs"]);
     for log_dir in ["/unmounted", "/other"] {
-        server.layout.data_log_dir = log_dir.into();
+        server.use_log_dir(log_dir);
         assert_eq!(server.open().unwrap().last_zxid(), 3);
     }
     server.log_unrecorded(3);
@@ -358,23 +373,15 @@ fn a_clean_stop_permits_earlier_logs_but_no_other_history() {
 #[test]
 fn only_its_own_earlier_logs_are_permitted_after_a_purge_of_their_snapshot() {
     let mut server = Server::new();
-    for log_dir in ["/logs", "/unmounted"] {
-        server.layout.data_log_dir = log_dir.into();
-        server.run().unwrap();
-        server.supersede().unwrap();
-    }
+    server.run_and_stop_in(&["/logs", "/unmounted"]);
     server.remove("/data/version-2/snapshot.1");
     server.remove("/data/version-2/snapshot.0");
 
-    let other = Path::new("/other/version-2");
-    server.disk.create_dir_all(other).unwrap();
-    let mut log = TxnLog::new(server.disk.shared(), other.into(), server.log, 0);
-    log.append(1, &txn(1, 7));
-    log.commit().unwrap();
-    server.layout.data_log_dir = "/other".into();
+    server.use_log_dir("/other");
+    server.write_log_of(1..=1, |zxid| txn(zxid, 7));
     server.assert_refused("Missing transaction log");
 
-    server.layout.data_log_dir = "/logs".into();
+    server.use_log_dir("/logs");
     // A run without a write leaves the record as it is.
     server.open().unwrap();
     assert_eq!(server.run().unwrap(), 3);
@@ -390,12 +397,10 @@ fn only_logs_that_were_shortened_after_a_clean_stop_count_as_truncated() {
     fn add_snapshot(server: &Server, zxid: i64) {
         let mut tree = server.open().unwrap();
         tree.set_last_zxid(zxid);
-        let dir = server.layout.snap_dir();
-        snap_store::save(&server.disk, &dir, &tree.freeze(), server.options.snapshot).unwrap();
+        server.save(&tree).unwrap();
     }
     let end_after = |change: fn(&mut Server)| {
-        let mut server = Server::new();
-        server.run().unwrap();
+        let mut server = Server::after_one_run();
         server.supersede().unwrap();
         server.write_log(2..=3);
         server.supersede().unwrap();
@@ -408,7 +413,7 @@ fn only_logs_that_were_shortened_after_a_clean_stop_count_as_truncated() {
 
     assert_eq!(end_after(|_| {}), None);
     assert_eq!(end_after(|it| it.remove("/logs/version-2/log.1")), None);
-    assert_eq!(end_after(|it| it.layout.data_log_dir = "/unmounted".into()), None);
+    assert_eq!(end_after(|it| it.use_log_dir("/unmounted")), None);
     assert_eq!(end_after(|it| add_snapshot(it, 9)), None);
     let undone = |it: &mut Server| {
         shorten(it);
@@ -426,10 +431,8 @@ fn only_logs_that_were_shortened_after_a_clean_stop_count_as_truncated() {
     };
     assert_eq!(end_after(synced_from_a_leader), None);
     let late_disk = |it: &mut Server| {
-        it.layout.data_log_dir = "/unmounted".into();
-        it.run().unwrap();
-        it.supersede().unwrap();
-        it.layout.data_log_dir = "/logs".into();
+        it.run_and_stop_in(&["/unmounted"]);
+        it.use_log_dir("/logs");
     };
     assert_eq!(end_after(late_disk), None);
 }
@@ -437,24 +440,20 @@ fn only_logs_that_were_shortened_after_a_clean_stop_count_as_truncated() {
 #[test]
 fn a_copy_from_a_time_with_one_directory_hides_no_missing_log() {
     let mut server = Server::new();
-    server.layout.data_log_dir = "/data".into();
+    server.use_log_dir("/data");
     server.run().unwrap();
     server.compact().unwrap();
-    server.layout.data_log_dir = "/logs".into();
+    server.use_log_dir("/logs");
     server.run().unwrap();
-    server.layout.data_log_dir = "/data".into();
+    server.use_log_dir("/data");
     server.assert_refused("Missing transaction log");
 }
 
 #[test]
 fn a_crash_while_the_log_after_a_repair_is_recorded_permits_the_next_start() {
     let repaired = || {
-        let server = Server::new();
-        server.run().unwrap();
-        let tree = server.open().unwrap().freeze();
-        snap_store::save(&server.disk, &server.layout.snap_dir(), &tree, server.options.snapshot)
-            .unwrap();
-        server.remove("/logs/version-2/log.1");
+        let server = Server::after_one_run();
+        server.purge_first_log();
         restore_copy(&server.disk, &server.layout).unwrap();
         server.log_unrecorded(2);
         server
@@ -468,8 +467,7 @@ fn a_crash_while_the_log_after_a_repair_is_recorded_permits_the_next_start() {
 
 #[test]
 fn logs_beside_their_subdirectory_are_refused_without_advice_to_discard_them() {
-    let server = Server::new();
-    server.run().unwrap();
+    let server = Server::after_one_run();
     let move_files = |from: &str, to: &str| {
         for name in ["log.1", COPY_NAME] {
             server.disk.rename(&Path::new(from).join(name), &Path::new(to).join(name)).unwrap();
@@ -489,7 +487,7 @@ fn logs_beside_their_subdirectory_are_refused_without_advice_to_discard_them() {
 
 #[test]
 fn a_member_does_not_trust_its_logs_without_their_data_dir() {
-    let mut server = former_member();
+    let mut server = Server::former_member();
     server.dir().open_member(true).unwrap();
     server.layout.data_dir = "/unmounted".into();
     server.options.trust_empty = true;
@@ -503,6 +501,6 @@ fn a_clean_stop_before_the_first_write_records_no_log() {
     let mut server = Server::new();
     server.supersede().unwrap();
     assert!(!exists(&server.disk, &server.layout));
-    server.layout.data_log_dir = "/other".into();
+    server.use_log_dir("/other");
     assert_eq!(server.run().unwrap(), 1);
 }
