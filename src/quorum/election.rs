@@ -782,6 +782,8 @@ impl Election {
 }
 
 #[cfg(test)]
+mod exclusion_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod voters_tests;

@@ -605,6 +605,16 @@ mod tests {
     }
 
     #[test]
+    fn a_storm_of_timeouts_neither_overflows_nor_hides_later_ones() {
+        let mut timeouts = Timeouts::new(400, 10_000);
+        (0..1_000).for_each(|_| timeouts.record_expiry());
+        assert_eq!(timeouts.timeout(0), 10_000);
+        timeouts.advance(BACKOFF_WINDOW);
+        (0..3).for_each(|_| timeouts.record_expiry());
+        assert_eq!(timeouts.timeout(0), 500);
+    }
+
+    #[test]
     fn the_timeout_covers_the_fsyncs_of_an_election() {
         for (syncs, took, expected) in
             [(1, 5, 400), (1, 400, 1_600), (2, 400, 800), (0, 400, 400), (1, 60_000, 5_000)]

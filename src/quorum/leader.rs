@@ -810,6 +810,8 @@ impl LeaderCore {
 #[cfg(test)]
 mod confirmation_tests;
 #[cfg(test)]
+mod discovery_tests;
+#[cfg(test)]
 mod reconfig_tests;
 #[cfg(test)]
 mod timeout_tests;

@@ -824,3 +824,5 @@ impl LearnerCore {
 mod reconfig_tests;
 #[cfg(test)]
 mod rejoin_tests;
+#[cfg(test)]
+mod validation_tests;

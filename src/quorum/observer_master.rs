@@ -391,3 +391,6 @@ impl ObserverMasterCore {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -28,30 +28,30 @@ fn election_in(text: &str, sid: i64) -> Election {
 }
 
 /// A server of three voters (1, 2, 3) that has begun to look: round 1, epoch 5, zxid 0x500000007.
-fn looking(sid: i64) -> Election {
+pub(super) fn looking(sid: i64) -> Election {
     let mut election = election_in(&config_text(1..=3, "", 0), sid);
     start(&mut election);
     election
 }
 
-fn start(election: &mut Election) -> Vec<Output> {
+pub(super) fn start(election: &mut Election) -> Vec<Output> {
     step(election, Event::Start { current_epoch: 5, last_logged_zxid: ZXID })
 }
 
 const ZXID: i64 = 0x5_0000_0007;
 
-fn step_at(election: &mut Election, event: Event, now: u64) -> Vec<Output> {
+pub(super) fn step_at(election: &mut Election, event: Event, now: u64) -> Vec<Output> {
     let mut out = Vec::new();
     election.step(event, now, &mut out);
     out
 }
 
-fn step(election: &mut Election, event: Event) -> Vec<Output> {
+pub(super) fn step(election: &mut Election, event: Event) -> Vec<Output> {
     step_at(election, event, 0)
 }
 
 /// A notification like those of `looking`'s world, for `leader`.
-fn says(state: ServerState, leader: i64) -> Notification {
+pub(super) fn says(state: ServerState, leader: i64) -> Notification {
     Notification {
         state,
         leader,
@@ -63,12 +63,12 @@ fn says(state: ServerState, leader: i64) -> Notification {
     }
 }
 
-fn hear(election: &mut Election, from: i64, notification: Notification) -> Vec<Output> {
+pub(super) fn hear(election: &mut Election, from: i64, notification: Notification) -> Vec<Output> {
     step(election, Event::Received { from, notification })
 }
 
 /// Who is sent what, in short.
-fn sent(out: &[Output]) -> Vec<(i64, ServerState, i64, i64)> {
+pub(super) fn sent(out: &[Output]) -> Vec<(i64, ServerState, i64, i64)> {
     let short = |output: &Output| match output {
         Output::Send { to, notification: n } => Some((*to, n.state, n.leader, n.election_epoch)),
         _ => None,
@@ -76,7 +76,7 @@ fn sent(out: &[Output]) -> Vec<(i64, ServerState, i64, i64)> {
     out.iter().filter_map(short).collect()
 }
 
-fn decided(out: &[Output]) -> Option<(ServerState, i64)> {
+pub(super) fn decided(out: &[Output]) -> Option<(ServerState, i64)> {
     out.iter().find_map(|output| match output {
         Output::Decided { state, vote, .. } => Some((*state, vote.leader)),
         _ => None,

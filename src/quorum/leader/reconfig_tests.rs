@@ -35,6 +35,14 @@ pub(super) struct Scene {
 
 impl Scene {
     pub fn new(committed: &Arc<QuorumConfig>, last_seen: &Arc<QuorumConfig>) -> Self {
+        Self::after_epoch(0, committed, last_seen)
+    }
+
+    pub fn after_epoch(
+        accepted: i64,
+        committed: &Arc<QuorumConfig>,
+        last_seen: &Arc<QuorumConfig>,
+    ) -> Self {
         let settings = LeaderSettings {
             my_id: ME,
             tick_ms: TICK,
@@ -48,7 +56,7 @@ impl Scene {
             Configs { committed: Arc::clone(committed), last_seen: Arc::clone(last_seen) };
         let mine = StateSummary { current_epoch: 0, last_zxid: 0 };
         let mut out = Vec::new();
-        let core = LeaderCore::new(settings, configs, 0, mine, 0, &mut out);
+        let core = LeaderCore::new(settings, configs, accepted, mine, 0, &mut out);
         Self { core, out }
     }
 

@@ -297,3 +297,38 @@ fn writes_served_alone_are_shared_only_through_the_own_reconfiguration() {
     sole.membership_edited();
     assert_eq!(unshared_under(&sole), [true; 4], "an edit has replaced its reconfiguration");
 }
+
+/// The vote of a Java server for itself, which has no report.
+fn java_vote(sid: i64, peer_epoch: i64, zxid: i64) -> Notification {
+    let state = ServerState::Looking;
+    Notification {
+        state,
+        leader: sid,
+        zxid,
+        election_epoch: 1,
+        peer_epoch,
+        version: 2,
+        config: None,
+    }
+}
+
+#[test]
+fn an_empty_java_voter_counts_only_if_no_data_is_expected_of_it() {
+    let three = voters(3, 0);
+    for (served_with, (epoch, zxid), counts) in
+        [(1, (0, 0), true), (3, (0, 0), false), (3, (1, -1), false), (3, (1, 9), true)]
+    {
+        let mut first = has_served(1, &voters(served_with, 0));
+        send(&member(2, Condition::Damaged), &mut first, ServerState::Looking, &three);
+        first.heard(3, &java_vote(3, epoch, zxid), None, &three);
+        let missing = first.missing_votes(9, &three);
+        assert_eq!(missing.is_none(), counts, "{served_with} {epoch} {zxid}: {missing:?}");
+    }
+}
+
+#[test]
+fn empty_java_voters_let_an_ensemble_start_over() {
+    let (three, mut first) = (voters(3, 0), member(1, Condition::Replaced));
+    [2, 3].into_iter().for_each(|sid| first.heard(sid, &java_vote(sid, 0, 0), None, &three));
+    assert!(first.start_over_if_all_empty(0, &three));
+}

@@ -319,3 +319,20 @@ fn a_joiner_with_new_lines_keeps_its_pending_addition() {
     };
     assert_eq!(["h1", "copy"].map(pending), [Some(FIVE), None]);
 }
+
+#[test]
+fn without_a_complete_record_a_removed_server_learns_of_its_removal_from_the_data() {
+    let (lines, five) = (config("h", 6, 0), config("h", 5, FIVE));
+    let choice = choose(Configured { my_id: 6, ..files(&lines) }, &served(&five, 1), &grown());
+    let expected = StoredMembership { committed: Some(five), pending: None };
+    assert_eq!(choice, Ok(Choice::Stored(expected)));
+}
+
+#[test]
+fn initial_lines_stay_if_they_lack_this_server_or_the_files_have_the_stored_proposal() {
+    let (lines, five) = (config("h", 3, 0), config("h", 5, FIVE));
+    let with_proposal = Configured { proposed: Some(&five), ..initial(1, &lines) };
+    for files in [initial(4, &lines), with_proposal] {
+        assert_eq!(choose(files, &served(&five, 1), &empty()), Ok(Choice::Configured));
+    }
+}
