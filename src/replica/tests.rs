@@ -1,10 +1,25 @@
 //! Tests a replica, for which each test plays the disk, the peers and the clients.
 
+mod admission;
+mod containers;
+mod corruption;
 mod digests;
+mod divergence;
+mod faulty_leader;
+mod faulty_learner;
+mod fixtures;
+mod holds;
+mod local_sessions;
 mod missing_votes;
+mod monitoring;
 mod oracle;
+mod read_only;
 mod reconfig;
+mod reconnects;
+mod resources;
+mod winners;
 
+use self::fixtures::*;
 use super::driver::{Driver, Host, Input, OracleQuery, Output};
 use super::*;
 use crate::auth;
@@ -23,7 +38,7 @@ use crate::wire::quorum::{
     LearnerInfo, PROTOCOL_VERSION, QuorumPacket, Revalidated, packet, write_inform_and_activate,
 };
 use crate::wire::txn::{CreateContainerTxn, CreateTxn, SetDataTxn, TxnHeader};
-use crate::wire::{Acl, Put, Reader, Record, Txn, TxnRecord, code, epoch_start};
+use crate::wire::{Acl, ErrorCode, Put, Reader, Record, Txn, TxnRecord, code, epoch_start};
 
 const CONN: ConnId = ConnId(7);
 const EPOCH: i64 = 1;
@@ -75,6 +90,16 @@ impl Bench {
     }
 
     fn with(my_id: i64, members: &str, change: impl FnOnce(&mut ReplicaSettings)) -> Self {
+        Self::prepared(my_id, members, change, |replica, _| replica)
+    }
+
+    /// `prepare` gets the replica and its tree before they start.
+    fn prepared(
+        my_id: i64,
+        members: &str,
+        change: impl FnOnce(&mut ReplicaSettings),
+        prepare: impl FnOnce(Replica, &mut DataTree) -> Replica,
+    ) -> Self {
         let members = Arc::new(QuorumConfig::parse(members, false).unwrap());
         let mut settings = settings(my_id, members);
         change(&mut settings);
@@ -90,9 +115,9 @@ impl Bench {
             recent,
             has_hole: false,
         };
-        let node = Replica::new(settings, metrics, policy, boot);
-        let db = Db::new(DataTree::new(TreeOptions::default()), Watches::new(Seed(1, 2)));
-        let db = Arc::new(db);
+        let mut tree = DataTree::new(TreeOptions::default());
+        let node = prepare(Replica::new(settings, metrics, policy, boot), &mut tree);
+        let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
         let mut host = Recorder { now: NOW, out: Outputs::new(1), oracle_query: None };
         Self { driver: Driver::start(node, Arc::clone(&db), &mut host), db, host }
     }

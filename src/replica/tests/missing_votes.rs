@@ -27,3 +27,17 @@ fn the_log_and_the_alert_report_missing_votes_only_without_a_leader() {
     bench.wait_until_it_looks();
     assert_eq!(reports(&mut bench), (true, true));
 }
+
+/// With `db.autocreate=false`, an empty server has the zxid -1.
+#[test]
+fn a_server_without_a_database_says_so_until_it_hears_of_a_leader() {
+    let mut bench = Bench::prepared(2, THREE, |_| {}, with_log(0, -1));
+    let alert = bench.replica().missing_votes().expect("an alert");
+    assert!(alert.contains("db.autocreate=false"), "{alert}");
+    bench.vote_for(1, (1, ServerState::Leading), None);
+    assert_eq!(bench.replica().missing_votes(), None);
+    bench.vote_for(1, (3, ServerState::Following), None);
+    bench.step(Event::PeerDisconnected { sid: 1 });
+    bench.step(Event::PeerDisconnected { sid: 3 });
+    assert_eq!(bench.replica().missing_votes(), None, "it has a leader");
+}

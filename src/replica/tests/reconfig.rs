@@ -4,6 +4,7 @@ use super::*;
 use crate::quorum::recovery::Recovery;
 use crate::storage::{MemberOrder, MemberState};
 use crate::wire::data_report;
+use crate::wire::proto::ReconfigRequest;
 
 /// Servers 1, 3 and 4 vote; server 2, the one under test, is what `role` says.
 fn members(role: &str, version: i64) -> String {
@@ -42,13 +43,6 @@ impl Bench {
     fn hear_newleader(&mut self, link: LinkId, members: String) {
         let data = members.into_bytes();
         self.hear(link, QuorumPacket::new(packet::NEWLEADER, epoch_start(EPOCH), data));
-    }
-
-    fn log_commands(&self) -> impl Iterator<Item = &LogCommand> {
-        self.host.out.log.iter().filter_map(|order| match order {
-            LogOrder::Do(command) => Some(command),
-            _ => None,
-        })
     }
 }
 
@@ -289,4 +283,35 @@ fn a_reconfiguration_in_the_batch_of_a_snapshot_is_saved_before_the_epoch_is_joi
         _ => false,
     };
     assert!(before.any(saves), "{:?}", bench.host.out.log);
+}
+
+#[test]
+fn a_server_that_uses_the_membership_in_its_data_raises_an_alert_until_it_serves() {
+    let lines = members("participant", 0);
+    let mut state =
+        MemberState { committed: members("participant", FIRST), ..MemberState::default() };
+    state.history.add(&parse(&lines));
+    let mut bench = Bench::prepared(2, &lines, |_| {}, |it, _| it.with_member_state(state));
+    let alert = bench.replica().membership_override().expect("an alert");
+    assert!(alert.starts_with("Outdated membership") && alert.contains("(1, 2, 3, 4)"), "{alert}");
+    let link = bench.join();
+    bench.sync(link);
+    assert_eq!(bench.replica().membership_override(), None);
+}
+
+/// Its client would see a success, but every server would ignore the new configuration.
+#[test]
+fn a_reconfiguration_is_refused_if_its_version_would_not_be_later() {
+    for (version, is_refused) in [(0, false), (i64::MAX, true)] {
+        let mut bench = Bench::with(1, &config("observer", version), |settings| {
+            (settings.prep.keeps_members, settings.prep.standalone) = (true, false);
+        });
+        bench.establish_alone();
+        let session = bench.open_session();
+        let leaving = Some("2".into());
+        let request = ReconfigRequest { joining: None, leaving, new_members: None, config_id: -1 };
+        bench.request(session, 1, code::RECONFIG, request.to_bytes());
+        bench.log_done();
+        assert_eq!(bench.replies() == [(1, ErrorCode::NewConfigNoQuorum as i32)], is_refused);
+    }
 }
