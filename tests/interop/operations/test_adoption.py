@@ -10,6 +10,7 @@ import pytest
 
 from harness import conda, quorum_sasl, zk
 from harness.operator_commands import UNHEALTHY, Cluster, run, start
+from harness.prerequisites import unavailable
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 NOBODY = 65534
@@ -51,7 +52,7 @@ def test_a_rehearsal_serves_no_client_and_cleans_up_when_killed(lab, tmp_path):
 @pytest.fixture
 def home():
     if os.geteuid() != 0:
-        pytest.skip("needs root")
+        unavailable("needs root")
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
         yield Path(directory)

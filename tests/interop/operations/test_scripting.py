@@ -11,6 +11,7 @@ from kazoo.security import make_acl
 
 from harness import zk
 from harness.operator_commands import NOT_AUTHORIZED, REFUSED, Cluster, run
+from harness.prerequisites import unavailable
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 SUPER_DIGEST = "DigestAuthenticationProvider.superDigest"
@@ -197,7 +198,7 @@ def test_a_free_admin_port_is_logged_and_answers_options(lab):
 @pytest.mark.parametrize("zone", ["lo", "25lo", "1"])
 def test_an_ipv6_zone_may_be_a_name(tmp_path, zone):
     if subprocess.call(["unshare", "-n", "ip", "address", "add", "fe80::1/64", "dev", "lo"]):
-        pytest.skip("needs a network namespace with IPv6")
+        unavailable("needs a network namespace with IPv6")
     script = """ip link set lo up; ip address add fe80::1/64 dev lo
         "$0" server 2181 "$1" > "$1/log" &
         until grep -qs 'Started AdminServer' "$1/log"; do sleep 0.1; done
@@ -209,7 +210,7 @@ def test_an_ipv6_zone_may_be_a_name(tmp_path, zone):
 def test_an_ignored_krb5_conf_is_logged(tmp_path):
     """Without /proc, the server cannot tell whether it may change its environment."""
     if subprocess.call(["unshare", "-m", "mount", "-t", "tmpfs", "none", "/proc"]):
-        pytest.skip("needs a mount namespace")
+        unavailable("needs a mount namespace")
     sandbox = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
     server = [zk.binary(), "server", "-Djava.security.krb5.conf=realm", tmp_path / "missing.cfg"]
     done = subprocess.run([*sandbox, *server], capture_output=True, timeout=60, check=False)
