@@ -1,5 +1,6 @@
 """The znode commands against Java servers, and across a failover."""
 
+import base64
 import json
 import os
 import subprocess
@@ -14,6 +15,7 @@ from harness.operator_commands import FAILED, NOT_AUTHORIZED, REFUSED, run, star
 pytestmark = pytest.mark.usefixtures("only_ours")
 KINDS = [zk.OURS, zk.JAVA]
 LOGIN = {"IRONKEEPER_USER": "user", "IRONKEEPER_PASSWORD": "secret"}
+SEARCH = "## Find the znodes whose value contains a text"
 
 
 @pytest.fixture
@@ -62,18 +64,46 @@ def write_export(file, parents, children):
     return len(lines)
 
 
-@pytest.mark.parametrize("implementation", [zk.JAVA, pytest.param(zk.OURS, marks=pytest.mark.long)])
-def test_the_examples_in_the_manual(lab, implementation, tmp_path):
-    server = lab.server(implementation).start()
-    (tmp_path / "ironkeeper").symlink_to(zk.binary())
-    variables = {"IRONKEEPER_SERVER": server.address, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+def run_examples(server, directory, wanted=lambda _: True):
+    """Returns the output of each code block in the manual's page."""
+    (directory / "ironkeeper").symlink_to(zk.binary())
+    variables = {"IRONKEEPER_SERVER": server.address, "PATH": f"{directory}:{os.environ['PATH']}"}
+    outputs = []
 
     def execute(text, _hosts, _check):
         # timeout ends the whole process group, including a watch.
         shell = ["timeout", "60", "bash", "-ec", text]
-        return [subprocess.check_output(shell, cwd=tmp_path, env=os.environ | variables, text=True)]
+        environment = os.environ | variables
+        outputs.append(subprocess.check_output(shell, cwd=directory, env=environment, text=True))
+        return outputs[-1:]
 
-    manual.run_page("conf/docs/reference/znode-commands.md", execute)
+    manual.run_page("conf/docs/reference/znode-commands.md", execute, wanted=wanted)
+    return outputs
+
+
+@pytest.mark.parametrize("implementation", [zk.JAVA, pytest.param(zk.OURS, marks=pytest.mark.long)])
+def test_the_examples_in_the_manual(lab, implementation, tmp_path):
+    run_examples(lab.server(implementation).start(), tmp_path)
+
+
+def test_the_searches_in_the_manual_find_exactly_the_matching_values(lab, connect, tmp_path):
+    server = lab.server(zk.OURS).start()
+    client = connect(server)
+    values = {
+        "config/mode": b"active",
+        "large \\ value": b"active\n" + bytes(range(256)) * 3_000,
+        "null": None,
+        "other/active": b"\0activ\xffe",
+        # Its Base64 contains the text.
+        "other/base64": base64.b64decode("AAAAactiveAA"),
+    }
+    for name, value in values.items():
+        client.create(f"/shop/{name}", value, makepath=True)
+    client.create("/shop/owner", b"active", ephemeral=True)
+    outputs = run_examples(server, tmp_path, lambda heading: heading == SEARCH)
+    exported, listed = ([it for it in out.splitlines() if it.startswith("/")] for out in outputs)
+    assert exported == ["/config/binary", "/config/mode", "/large \\ value"]
+    assert listed == [f"/shop{path}" for path in [*exported, "/owner"]]
 
 
 @pytest.mark.long
