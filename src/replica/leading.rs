@@ -161,8 +161,8 @@ impl Replica {
             leading.revalidator_has_barrier =
                 packet.kind == packet::REVALIDATE && SessionTouch::has_barrier(&packet);
             leading.core.packet(link, packet, cx.now.mono, &mut leading.out);
+            acked.into_iter().for_each(|zxid| leading.count_ack(link, zxid, cx.now, &self.metrics));
             self.count_syncing(ended);
-            acked.into_iter().for_each(|zxid| self.count_ack(link, zxid, cx.now));
             self.run_leader(cx, out);
         }
     }
@@ -316,12 +316,10 @@ impl Replica {
         if valid {
             self.record_move(session_id, cx, out);
         }
-        if let Role::Leading(l) = &mut self.role {
-            let answer = Revalidated { session_id, valid };
-            match l.revalidator_has_barrier {
-                true => l.core.revalidated_on_confirmation(link, answer, &mut l.out),
-                false => l.core.revalidated_on_commit(link, answer, &mut l.out),
-            }
+        let (l, answer) = (self.role.leading(), Revalidated { session_id, valid });
+        match l.revalidator_has_barrier {
+            true => l.core.revalidated_on_confirmation(link, answer, &mut l.out),
+            false => l.core.revalidated_on_commit(link, answer, &mut l.out),
         }
     }
 

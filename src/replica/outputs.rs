@@ -49,12 +49,12 @@ impl Outputs {
     /// As [`Self::send`], for a packet that `write` encodes.
     pub(super) fn encode(&mut self, link: LinkId, write: impl FnOnce(&mut Vec<u8>)) {
         let queue = self.links.entry(link).or_default();
-        if !matches!(queue.last(), Some(LinkCommand::Bytes(_))) {
-            queue.push(LinkCommand::Bytes(buffer_pool::packets()));
-        }
         if let Some(LinkCommand::Bytes(bytes)) = queue.last_mut() {
-            write(bytes);
+            return write(bytes);
         }
+        let mut bytes = buffer_pool::packets();
+        write(&mut bytes);
+        queue.push(LinkCommand::Bytes(bytes));
     }
 
     pub fn link(&mut self, link: LinkId, command: LinkCommand) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cx, Now, Replica, Role, UnreachableCause};
-use crate::base::metrics::{OpenSet, Summary, SummaryTotal};
+use super::{Cx, Leading, Now, Replica, Role, UnreachableCause};
+use crate::base::metrics::{OpenSet, ServerMetrics, Summary, SummaryTotal};
 use crate::config::QuorumConfig;
 use crate::quorum::leader::{Contact, LinkId, SyncKind};
 use crate::quorum::learner::LearnerCore;
@@ -155,22 +155,6 @@ impl Replica {
         counts.add(running as i64);
     }
 
-    /// Samples a follower's unacknowledged proposals, and the latency of this ACK unless the
-    /// proposal is committed already.
-    pub(super) fn count_ack(&self, link: LinkId, zxid: i64, now: Now) {
-        let Role::Leading(leading) = &self.role else { return };
-        let Some(Contact { sid, log: Some((_, behind)), .. }) = leading.core.contact(link) else {
-            return;
-        };
-        let sid = sid.to_string();
-        self.metrics.unacknowledged.add(&sid, behind);
-        if let Some(proposed_at) = leading.authority.as_ref().and_then(|s| s.proposed_at(zxid))
-            && now.wall >= proposed_at
-        {
-            self.metrics.ack_latency.add(&sid, now.wall - proposed_at);
-        }
-    }
-
     /// Whether the tree holds only committed transactions. It may not between two leaders.
     pub(crate) fn has_committed_tree(&self) -> bool {
         match &self.role {
@@ -189,6 +173,23 @@ impl Replica {
     /// Sessions and when they expire; `None` between two roles.
     pub fn session_dump(&self) -> Option<SessionDump> {
         self.role.sessions().map(Sessions::dump)
+    }
+}
+
+impl Leading {
+    /// Samples a follower's unacknowledged proposals, and the latency of this ACK unless the
+    /// proposal is committed already.
+    pub(super) fn count_ack(&self, link: LinkId, zxid: i64, now: Now, metrics: &ServerMetrics) {
+        let Some(Contact { sid, log: Some((_, behind)), .. }) = self.core.contact(link) else {
+            return;
+        };
+        let sid = sid.to_string();
+        metrics.unacknowledged.add(&sid, behind);
+        if let Some(proposed_at) = self.authority.as_ref().and_then(|s| s.proposed_at(zxid))
+            && now.wall >= proposed_at
+        {
+            metrics.ack_latency.add(&sid, now.wall - proposed_at);
+        }
     }
 }
 

@@ -94,8 +94,7 @@ impl PendingRequests {
 
     /// Removes the barrier of `conn`. The requests before it have been answered by now.
     pub fn end_barrier(&mut self, session: i64, conn: ConnId, commits: &mut CommitQueue) {
-        if matches!(self.oldest(session), Some(Pending::Barrier(of)) if *of == conn) {
-            self.pop(session);
+        if self.pop_if(session, |it| matches!(it, Pending::Barrier(of) if *of == conn)).is_some() {
             self.release_deferred(session, commits);
         }
     }
@@ -111,32 +110,25 @@ impl PendingRequests {
     /// Removes the session's oldest request if this transaction answers it. The caller queues the
     /// transaction and then calls [`Self::release_deferred`].
     pub fn take_write(&mut self, txn: &TxnHeader) -> Option<ReplyTo> {
-        let session = txn.client_id;
-        let to = self.oldest(session)?.request()?;
-        // A closeSession answers only a closeSession, whatever its xid: it may come from another
-        // connection, or from the session's expiry.
-        let is_foreign_close = txn.op == code::CLOSE_SESSION && to.op != txn.op;
-        if to.op == code::SYNC || to.xid != txn.cxid || is_foreign_close {
-            return None;
-        }
-        match self.pop(session)? {
-            Pending::Request(to, body) => {
-                request_buffers::recycle(body);
-                Some(to)
-            }
-            Pending::Local(_) | Pending::Barrier(_) => None,
-        }
+        let is_answered = |to: &ReplyTo| {
+            // A closeSession answers only a closeSession, whatever its xid: it may come from
+            // another connection, or from the session's expiry.
+            let is_foreign_close = txn.op == code::CLOSE_SESSION && to.op != txn.op;
+            to.op != code::SYNC && to.xid == txn.cxid && !is_foreign_close
+        };
+        let (to, body) = self.pop_request_if(txn.client_id, is_answered)?;
+        request_buffers::recycle(body);
+        Some(to)
     }
 
     /// Completes the session's oldest request if it is a `sync`. Returns whether it was.
     pub fn complete_sync(&mut self, session: i64, commits: &mut CommitQueue) -> bool {
-        let oldest = self.oldest(session).and_then(Pending::request);
-        let is_sync = oldest.is_some_and(|to| to.op == code::SYNC);
-        if is_sync && let Some(Pending::Request(to, path)) = self.pop(session) {
-            commits.push(Work::Sync { to, path });
-            self.release_deferred(session, commits);
-        }
-        is_sync
+        let Some((to, path)) = self.pop_request_if(session, |to| to.op == code::SYNC) else {
+            return false;
+        };
+        commits.push(Work::Sync { to, path });
+        self.release_deferred(session, commits);
+        true
     }
 
     /// The xid of the session's oldest write.
@@ -147,10 +139,9 @@ impl PendingRequests {
 
     /// Releases the deferred work that no request of the session precedes any more.
     pub fn release_deferred(&mut self, session: i64, commits: &mut CommitQueue) {
-        while let Some(Pending::Local(_)) = self.oldest(session) {
-            if let Some(Pending::Local(work)) = self.pop(session) {
-                commits.push(work);
-            }
+        let is_local = |it: &Pending| matches!(it, Pending::Local(_));
+        while let Some(Pending::Local(work)) = self.pop_if(session, is_local) {
+            commits.push(work);
         }
     }
 
@@ -160,20 +151,46 @@ impl PendingRequests {
         queues.flat_map(|(session, queue)| queue.into_iter().map(move |next| (session, next)))
     }
 
-    fn oldest(&self, session: i64) -> Option<&Pending> {
-        self.by_session.get(&session)?.front()
+    fn pop_request_if(
+        &mut self,
+        session: i64,
+        is_wanted: impl FnOnce(&ReplyTo) -> bool,
+    ) -> Option<(ReplyTo, Box<[u8]>)> {
+        match self.pop_if(session, |it| it.request().is_some_and(is_wanted)) {
+            Some(Pending::Request(to, body)) => Some((to, body)),
+            _ => None,
+        }
     }
 
-    fn pop(&mut self, session: i64) -> Option<Pending> {
+    /// Removes the session's oldest entry if it is the wanted one.
+    fn pop_if(
+        &mut self,
+        session: i64,
+        is_wanted: impl FnOnce(&Pending) -> bool,
+    ) -> Option<Pending> {
         let queue = self.by_session.get_mut(&session)?;
+        if !queue.front().is_some_and(is_wanted) {
+            return None;
+        }
         let oldest = queue.pop_front();
-        if queue.is_empty()
-            && let Some(queue) = self.by_session.remove(&session)
-            && queue.capacity() <= SPARE_CAPACITY
-            && self.spare.len() < SPARE_QUEUES
-        {
-            self.spare.push(queue);
+        if queue.is_empty() {
+            let is_kept = queue.capacity() <= SPARE_CAPACITY && self.spare.len() < SPARE_QUEUES;
+            self.spare.extend(self.by_session.remove(&session).filter(|_| is_kept));
         }
         oldest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_of_sessions_leaves_a_bounded_number_of_queues() {
+        let mut pending = PendingRequests::default();
+        let sessions = 0..2 * SPARE_QUEUES as i64;
+        sessions.clone().for_each(|session| pending.add_barrier(session, ConnId(1)));
+        sessions.for_each(|session| assert!(pending.pop_if(session, |_| true).is_some()));
+        assert_eq!((pending.by_session.len(), pending.spare.len()), (0, SPARE_QUEUES));
     }
 }

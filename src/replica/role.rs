@@ -1,7 +1,7 @@
 //! Access to the state that several roles have.
 
 use super::sessions::expiry::Expiry;
-use super::{Following, Role, Sequencer};
+use super::{Following, Leading, Role, Sequencer};
 use crate::quorum::failure_detector::LearnerMonitor;
 use crate::quorum::leader::LinkId;
 use crate::quorum::observer_master::ObserverMasterCore;
@@ -14,6 +14,13 @@ impl Role {
     pub fn following(&mut self) -> &mut Following {
         let Self::Following(following) = self else { panic!("this server is not a learner") };
         following
+    }
+
+    /// For code that only a leader reaches.
+    #[track_caller]
+    pub fn leading(&mut self) -> &mut Leading {
+        let Self::Leading(leading) = self else { panic!("this server is not the leader") };
+        leading
     }
 
     /// Whether the last role has ended, and the next has not begun.

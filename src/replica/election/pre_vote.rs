@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::quorum::connectivity::LocalState;
 use crate::quorum::deadlines::snapshot_timeout;
 use crate::replica::failover::Failover;
-use crate::replica::{Cx, Outputs, Replica, Role};
+use crate::replica::{Cx, Leading, Outputs, Replica, Role};
 use crate::session::lease::LEASE_MS;
 use crate::wire::data_report::Condition;
 use crate::wire::election::{Notification, ServerState};
@@ -50,7 +50,7 @@ impl Replica {
 
     /// Why this server's established role has timed out, if it has.
     fn suspicion(&self) -> Option<String> {
-        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        let failover @ Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
         self.lease()?;
         match &self.role {
             Role::Leading(leading) => {
@@ -62,7 +62,7 @@ impl Replica {
                     let has_failed = |sid| {
                         connectivity.reports_hung_disk(sid, timeouts)
                             || is_syncing && !connectivity.hears(sid, timeouts)
-                            || self.has_stalled_sync(sid)
+                            || self.has_stalled_sync(sid, leading, failover)
                     };
                     leading.monitor.has_timed_out(link, timeouts)
                         || core.sid_of(link).is_some_and(has_failed) && self.has_fast_failover()
@@ -96,10 +96,7 @@ impl Replica {
     /// Whether this leader should stop counting a follower whose sync has stalled. The follower's
     /// status shows that it runs, but not that its link works. It is still counted if there is no
     /// other candidate, since an election would only restart the same sync.
-    fn has_stalled_sync(&self, sid: i64) -> bool {
-        let (Role::Leading(leading), Some(failover)) = (&self.role, &self.failover) else {
-            return false;
-        };
+    fn has_stalled_sync(&self, sid: i64, leading: &Leading, failover: &Failover) -> bool {
         let Failover { connectivity, timeouts, .. } = failover;
         let has_stalled = |at| connectivity.reports_stalled_sync(sid, self.now - at, timeouts);
         // A follower that serves is a candidate too, but says so only once it suspects this leader.
@@ -259,14 +256,16 @@ impl Replica {
 
     /// Why the role should end in favour of a server that can lead.
     fn failure(&self, excluded: &BTreeSet<i64>) -> Option<String> {
-        let Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
+        let failover @ Failover { timeouts, connectivity, .. } = self.failover.as_ref()?;
         let has_failed = match &self.role {
             _ if !connectivity.is_viable() || self.keeps_link_for_local_sessions() => false,
             _ if self.role_serves() => return self.suspicion(),
             Role::Following(following) => excluded.contains(&following.leader),
             Role::Leading(leading) => {
-                let is_lost =
-                    |sid| connectivity.is_unresponsive(sid, timeouts) || self.has_stalled_sync(sid);
+                let is_lost = |sid| {
+                    connectivity.is_unresponsive(sid, timeouts)
+                        || self.has_stalled_sync(sid, leading, failover)
+                };
                 excluded.contains(&self.settings.my_id)
                     || !leading.core.has_support_without(is_lost)
             }

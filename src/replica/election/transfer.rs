@@ -87,9 +87,7 @@ impl Replica {
         let packet = QuorumPacket::bare(TRANSFER, successor);
         leading.monitor.accepted().for_each(|link| out.send(link, &packet));
         self.membership.appointed = Some(successor);
-        if let Role::Leading(leading) = &mut self.role {
-            leading.transfer = Some(Transfer { link, deadline });
-        }
+        self.role.leading().transfer = Some(Transfer { link, deadline });
         Ok(successor)
     }
 

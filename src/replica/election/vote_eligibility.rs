@@ -237,9 +237,8 @@ impl Replica {
         };
         self.step_election(event, cx, out);
         self.start_leading(cx, out);
-        if let Role::Leading(leading) = &mut self.role {
-            leading.core.lead_alone(cx.now.mono, &mut leading.out);
-        }
+        let leading = self.role.leading();
+        leading.core.lead_alone(cx.now.mono, &mut leading.out);
         log::warn!("{}", self.recovery.alert_leading_alone());
     }
 }

@@ -312,10 +312,8 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let sid = self.role.following().master;
-        let Some((own, master)) = self.identity_for(sid).zip(Identity::of_packet(packet)) else {
-            return;
-        };
-        let Some(tracker) = &mut self.identity else { return };
+        let identities = self.identity_for(sid).zip(Identity::of_packet(packet));
+        let (Some((own, master)), Some(tracker)) = (identities, &mut self.identity) else { return };
         if tracker.role.master.replace(master).is_some() {
             self.on_id_announced(&master, out);
         } else if !master.admits(&own, true)

@@ -248,10 +248,9 @@ impl Replica {
         self.send_heartbeats(cx, out);
         self.review_connectivity(cx, out);
         self.finish_transfer(cx, out);
-        if self.next_limit_check().is_some_and(|at| at <= cx.now.mono) {
-            if let Some(failover) = &mut self.failover {
-                failover.checked_at = cx.now.mono;
-            }
+        let is_due = self.next_limit_check().is_some_and(|at| at <= cx.now.mono);
+        if let Some(failover) = self.failover.as_mut().filter(|_| is_due) {
+            failover.checked_at = cx.now.mono;
             self.limit_hold(cx, out);
             self.limit_lease(cx, out);
         }

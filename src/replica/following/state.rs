@@ -182,7 +182,7 @@ impl Following {
         body: Box<[u8]>,
         out: &mut Outputs,
     ) {
-        if self.core.is_none() || !self.out.is_empty() {
+        if !self.out.is_empty() {
             return self.forward(session_id, to, &body);
         }
         let request = ForwardedRequest { session_id, cxid: to.xid, op: to.op, body: &body };

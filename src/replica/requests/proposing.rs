@@ -104,14 +104,13 @@ impl Replica {
             return self.append(zxid, bytes, out);
         }
         self.append(zxid, Arc::clone(&bytes), out);
-        if let Role::Leading(leading) = &mut self.role {
-            self.metrics.proposal_count.add(1);
-            self.metrics.proposal_sizes.set(bytes.len());
-            leading.core.set_behind(self.log.is_behind());
-            leading.core.propose(zxid, bytes, &mut leading.out);
-            if let Some(config) = reconfig {
-                leading.core.reconfigure(config);
-            }
+        self.metrics.proposal_count.add(1);
+        self.metrics.proposal_sizes.set(bytes.len());
+        let leading = self.role.leading();
+        leading.core.set_behind(self.log.is_behind());
+        leading.core.propose(zxid, bytes, &mut leading.out);
+        if let Some(config) = reconfig {
+            leading.core.reconfigure(config);
         }
     }
 

@@ -79,11 +79,10 @@ impl Replica {
         if self.read_only_from(looking).is_none_or(|from| cx.now.mono < from) {
             return;
         }
+        let since = looking.since;
         self.abandon_hold("this server becomes read-only", out);
-        let sessions = self.learner_sessions(true, cx);
-        if let Role::Looking(looking) = &mut self.role {
-            looking.read_only = Some(Box::new(sessions));
-        }
+        let read_only = Some(Box::new(self.learner_sessions(true, cx)));
+        self.role = Role::Looking(Looking { since, read_only });
         log::info!("Read-only server started");
         self.report_role("read-only", "election", out);
         out.commands.push(Command::Serve { read_only: true });

@@ -67,14 +67,12 @@ impl Replica {
     /// Accepts the connection once a quorum has confirmed this leader: a deposed one does not know
     /// the session's last writes.
     fn move_to_leader(&mut self, reconnect: Reconnect, cx: Cx<'_>, out: &mut Outputs) {
-        let round = match &mut self.role {
-            Role::Leading(l) if l.may_propose() => l.core.request_confirmation(&mut l.out),
-            // The role is about to end, which closes the connection.
-            _ => return,
-        };
-        if let Some(sequencer) = self.role.sequencer() {
-            sequencer.await_confirmation(reconnect, round);
-        }
+        let leading = self.role.leading();
+        let may_propose = leading.may_propose();
+        // Otherwise the role is about to end, which closes the connection.
+        let Some(sequencer) = leading.authority.as_mut().filter(|_| may_propose) else { return };
+        let round = leading.core.request_confirmation(&mut leading.out);
+        sequencer.await_confirmation(reconnect, round);
         if self.failover.is_some() {
             self.record_move(reconnect.session, cx, out);
         }
