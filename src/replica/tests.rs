@@ -8,15 +8,24 @@ mod divergence;
 mod faulty_leader;
 mod faulty_learner;
 mod fixtures;
+mod heartbeats;
 mod holds;
+mod identities;
 mod local_sessions;
+mod metrics;
 mod missing_votes;
 mod monitoring;
 mod oracle;
 mod read_only;
 mod reconfig;
 mod reconnects;
+mod repairs;
+mod requests;
 mod resources;
+mod survivor;
+mod syncs;
+mod transfers;
+mod warnings;
 mod winners;
 
 use self::fixtures::*;
@@ -105,18 +114,8 @@ impl Bench {
         change(&mut settings);
         let metrics = Arc::new(ServerMetrics::default());
         let policy = SnapshotPolicy::new(100_000, 0, 0);
-        let (accepted_epoch, current_epoch, last_logged, newest_snapshot) = (0, 0, 0, 0);
-        let recent = CommittedLog::new(500);
-        let boot = Boot {
-            accepted_epoch,
-            current_epoch,
-            last_logged,
-            newest_snapshot,
-            recent,
-            has_hole: false,
-        };
         let mut tree = DataTree::new(TreeOptions::default());
-        let node = prepare(Replica::new(settings, metrics, policy, boot), &mut tree);
+        let node = prepare(Replica::new(settings, metrics, policy, empty_disk()), &mut tree);
         let db = Arc::new(Db::new(tree, Watches::new(Seed(1, 2))));
         let mut host = Recorder { now: NOW, out: Outputs::new(1), oracle_query: None };
         Self { driver: Driver::start(node, Arc::clone(&db), &mut host), db, host }
@@ -185,13 +184,7 @@ impl Bench {
 
     /// Connects to the leader that it has found.
     fn connect(&mut self) -> LinkId {
-        let link = |command: Command| match command {
-            Command::ConnectLeader { link, .. } => Some(link),
-            _ => None,
-        };
-        let link =
-            self.host.out.commands.drain(..).filter_map(link).next_back().expect("it has a leader");
-        self.step(Event::LeaderConnected { link });
+        let link = self.connect_silently();
         let version = PROTOCOL_VERSION.to_be_bytes();
         self.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH), version));
         self.log_done();
@@ -260,6 +253,17 @@ impl Bench {
 }
 
 const NOW: Now = Now { mono: 1_000, wall: 1_700_000_000_000 };
+
+fn empty_disk() -> Boot {
+    Boot {
+        accepted_epoch: 0,
+        current_epoch: 0,
+        last_logged: 0,
+        newest_snapshot: 0,
+        recent: CommittedLog::new(500),
+        has_hole: false,
+    }
+}
 
 /// An observer keeps no log.
 fn settings(my_id: i64, members: Arc<QuorumConfig>) -> ReplicaSettings {

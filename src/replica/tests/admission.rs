@@ -1,8 +1,12 @@
 //! Votes of servers that may belong to another ensemble.
 
 use super::*;
+use crate::storage::MemberState;
 use crate::wire::data_report::{Condition, DataReport};
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
+
+const ENSEMBLE: Ensemble =
+    Ensemble { id: EnsembleId(7), epoch: 1, is_committed: true, previous: None };
 
 /// Whether the membership in this vote replaces the server's own.
 fn adopts(bench: &mut Bench, from: i64, notification: Notification) -> bool {
@@ -52,17 +56,12 @@ fn an_empty_server_accepts_an_unlisted_survivor_that_lists_a_quorum_of_its_voter
         (Condition::Intact, &four, false),
         (Condition::Survivor, &one_in_common, false),
     ] {
-        let prepare = |mut replica, _: &mut _| {
-            set_identity(&mut replica, None, 2);
-            replica
-        };
-        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let mut bench = Bench::prepared(2, THREE, |_| {}, with_identity);
         let address = Identity::take_from(&mut bench.last_vote()).unwrap().address;
-        let ensemble = Ensemble { id: EnsembleId(7), epoch: 1, is_committed: true, previous: None };
         let survivor = Identity {
             sid: 4,
             current_epoch: EPOCH,
-            ensemble: Some(ensemble),
+            ensemble: Some(ENSEMBLE),
             receiver_address: Some(address),
             ..Identity::default()
         };
@@ -71,4 +70,101 @@ fn an_empty_server_accepts_an_unlisted_survivor_that_lists_a_quorum_of_its_voter
         DataReport { condition, zxid: FIRST, ..DataReport::default() }.attach_to(&mut vote);
         assert_eq!(adopts(&mut bench, 4, vote), expected, "{condition:?}");
     }
+}
+
+/// A server whose address is in its own peer's line connects to itself.
+#[test]
+fn a_data_report_counts_only_if_it_is_from_another_server() {
+    for (from, expected) in [(2, Condition::New), (1, Condition::Replaced)] {
+        let state = in_condition(Condition::New);
+        let mut bench = Bench::prepared(2, THREE, |_| {}, |it, _| it.with_member_state(state));
+        let mut notification = ballot(from, ServerState::Looking, THREE);
+        DataReport { expects_data: true, ..DataReport::default() }.attach_to(&mut notification);
+        bench.step(Event::Vote { from, notification });
+        assert_eq!(bench.condition(), expected);
+    }
+}
+
+/// Two servers on one host differ only in their ports.
+#[test]
+fn data_that_has_served_on_another_port_is_a_copy() {
+    for (now, before, is_copy) in [("h1:1:2", "h1:1:9", false), ("h2:1:2", "h2:1:9", true)] {
+        let state = MemberState { committed: THREE.replace(now, before), ..MemberState::default() };
+        let prepare = |it: Replica, tree: &mut _| with_identity(it.with_member_state(state), tree);
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let identity = Identity::take_from(&mut bench.vote_to(1)).unwrap();
+        assert_eq!((identity.is_moved, identity.is_copy), (true, is_copy));
+    }
+}
+
+/// The warnings about a peer that repeats this vote for three seconds.
+fn warnings_about(bench: &mut Bench, from: i64, members: &str, peer: Option<Identity>) -> String {
+    warnings::collect();
+    for _ in 0..2 {
+        let mut notification = ballot(from, ServerState::Looking, members);
+        peer.inspect(|peer| peer.attach_to(&mut notification));
+        bench.step(Event::Vote { from, notification });
+        bench.wait(3_000);
+    }
+    warnings::take().join("\n")
+}
+
+/// A server without an ID may be about to be added.
+#[test]
+fn an_unlisted_server_is_logged_only_if_it_belongs_to_an_ensemble() {
+    for ensemble in [Some(ENSEMBLE), None] {
+        let mut bench = Bench::prepared(2, THREE, |_| {}, with_identity);
+        let peer = Identity { sid: 4, ensemble, ..Identity::default() };
+        let logged = warnings_about(&mut bench, 4, THREE, Some(peer));
+        assert_eq!(logged.contains("has no server.4 line"), ensemble.is_some(), "{logged}");
+    }
+}
+
+#[test]
+fn the_warning_about_an_ignored_vote_names_what_to_correct() {
+    let prepare = |it: Replica, tree: &mut _| with_identity(it.with_initial_membership(true), tree);
+    let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+    let third = bench.identity_of(3);
+    let logged = warnings_about(&mut bench, 1, THREE, Some(third));
+    assert!(logged.contains("Its myid is 3. Correct that, or the server.1 line"), "{logged}");
+    let logged = warnings_about(&mut bench, 1, &THREE.replace("=h", "=clone"), None);
+    assert!(logged.contains("no address in common"), "{logged}");
+}
+
+#[test]
+fn a_learner_that_its_leader_keeps_rejecting_logs_why() {
+    let mut bench = Bench::prepared(2, THREE, |_| {}, with_identity);
+    let leader = Identity { address: 0, ensemble: Some(ENSEMBLE), ..bench.identity_of(1) };
+    for is_logged in [false, true] {
+        bench.hear_of_leader(EPOCH);
+        let link = bench.connect_silently();
+        warnings::collect();
+        bench.hear(link, leader.to_packet());
+        let logged = warnings::take().join("\n");
+        assert_eq!(logged.contains("It is not at the address of server.1"), is_logged, "{logged}");
+        bench.lose(link);
+        bench.look_again(tree_with(0, &[]));
+        bench.wait(3_000);
+    }
+}
+
+#[test]
+fn an_observer_master_rejects_an_observer_of_another_ensemble() {
+    let mut bench = Bench::prepared(2, THREE, as_observer_master, with_identity);
+    let link = bench.follow();
+    bench.sync(link);
+    bench.step(Event::LearnerConnected { link: LEARNER });
+    let mut info = learner_info(packet::OBSERVERINFO, 4);
+    Identity { sid: 4, ensemble: Some(ENSEMBLE), ..Identity::default() }.append_to(&mut info);
+    bench.hear(LEARNER, info);
+    assert!(bench.has_closed(LEARNER) && !bench.has_sent(LEARNER, packet::LEADERINFO));
+}
+
+#[test]
+fn an_answer_from_an_address_that_was_not_queried_is_ignored() {
+    let mut bench = Bench::prepared(2, THREE, |_| {}, with_identity);
+    bench.host.out.commands.clear();
+    bench.input(Input::Instance(1, Some(5)));
+    assert!(bench.host.out.commands.is_empty());
+    assert_eq!(Identity::take_from(&mut bench.vote_to(1)).unwrap().receiver_instance, None);
 }

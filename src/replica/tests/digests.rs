@@ -1,27 +1,6 @@
 //! A server whose memory changes behind its transactions.
 
-use std::cell::RefCell;
-
 use super::*;
-
-thread_local! {
-    static WARNINGS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
-}
-
-/// Keeps each thread's messages apart, since all unit tests share it.
-struct Collector;
-
-impl log::Log for Collector {
-    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
-        true
-    }
-
-    fn log(&self, record: &log::Record<'_>) {
-        WARNINGS.with_borrow_mut(|warnings| warnings.push(record.args().to_string()));
-    }
-
-    fn flush(&self) {}
-}
 
 /// Corrupts the tree after a write has been prepared on it, and lets that write commit.
 fn commit_on_corrupt_tree(bench: &mut Bench, session: i64, xid: i32) {
@@ -36,21 +15,20 @@ fn commit_on_corrupt_tree(bench: &mut Bench, session: i64, xid: i32) {
 
 #[test]
 fn a_server_without_a_master_logs_digest_mismatches_at_a_limited_rate() {
-    log::set_logger(&Collector).expect("no other unit test sets a logger");
-    log::set_max_level(log::LevelFilter::Warn);
+    warnings::collect();
     for mut bench in [leader(|settings| settings.quorum = None), leader(|_| {})] {
         bench.greet(0);
         bench.log_done();
         let told = bench.told();
         let [ToIo::Session { session, .. }] = told[..] else { panic!("{told:?}") };
-        assert_eq!(WARNINGS.take(), [""; 0]);
+        assert_eq!(warnings::take(), [""; 0]);
 
         commit_on_corrupt_tree(&mut bench, session, 1);
         let zxid = bench.replica().log.last_zxid();
         commit_on_corrupt_tree(&mut bench, session, 2);
         assert_eq!(bench.db.read().tree.digest_mismatches(), 2);
         let expected = format!("Digests are not matching. Value is Zxid. Value:{zxid:#x}.");
-        let warnings = WARNINGS.take();
+        let warnings = warnings::take();
         assert!(matches!(&warnings[..], [one] if one.starts_with(&expected)), "{warnings:?}");
     }
 }

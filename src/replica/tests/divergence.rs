@@ -8,19 +8,38 @@ fn sets_files_aside(bench: &Bench) -> bool {
     bench.log_commands().any(|it| matches!(it, LogCommand::ReplaceHistory { .. }))
 }
 
-/// Server 2 has `/a` at version 0. The write would overwrite any difference between the two trees.
+/// Server 2 has `/a` at version 0, and gets a DIFF without a digest.
+fn in_java_diff() -> (Bench, LinkId) {
+    let prepare = |replica, tree: &mut _| {
+        apply(tree, FIRST, &create_txn("/a"));
+        with_log(EPOCH, FIRST)(replica, tree)
+    };
+    let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+    let link = bench.follow();
+    bench.hear(link, QuorumPacket::bare(packet::DIFF, FIRST + 2));
+    (bench, link)
+}
+
+fn write_of(version: i32) -> Txn {
+    Txn::SetData(SetDataTxn { path: "/a".into(), data: None, version })
+}
+
+#[test]
+fn a_java_diff_with_a_gap_or_a_malformed_transaction_is_no_proof_of_divergence() {
+    let malformed = QuorumPacket::new(packet::PROPOSAL, FIRST + 1, [0; 3]);
+    for packet in [proposal(FIRST + 2, write_of(2)), malformed] {
+        let (mut bench, link) = in_java_diff();
+        bench.hear(link, packet);
+        assert!(bench.has_closed(link) && !bench.reload_ordered());
+    }
+}
+
+/// The write would overwrite any difference between the two trees.
 #[test]
 fn a_java_diff_is_not_logged_if_it_was_prepared_on_another_version_of_a_znode() {
     for (version, is_logged) in [(1, true), (2, false)] {
-        let prepare = |replica, tree: &mut _| {
-            apply(tree, FIRST, &create_txn("/a"));
-            with_log(EPOCH, FIRST)(replica, tree)
-        };
-        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
-        let link = bench.follow();
-        bench.hear(link, QuorumPacket::bare(packet::DIFF, FIRST + 1));
-        let write = Txn::SetData(SetDataTxn { path: "/a".into(), data: None, version });
-        bench.hear_commit(link, &record(FIRST + 1, 1, 1, write));
+        let (mut bench, link) = in_java_diff();
+        bench.hear(link, proposal(FIRST + 1, write_of(version)));
         assert_eq!((bench.has_logged(FIRST + 1), bench.has_closed(link)), (is_logged, !is_logged));
     }
 }
@@ -50,6 +69,7 @@ fn a_follower_stays_if_digests_still_differ_after_a_snapshot_of_the_same_leader(
         bench.step(Event::SnapshotDone { zxid: 0 });
         hear_next(&mut bench, link, known);
         assert_eq!(bench.has_closed(link), !has_snapshot);
+        assert_eq!(bench.condition(), Condition::Intact, "such a digest proves nothing");
         if has_snapshot {
             hear_next(&mut bench, link, known + 1);
             return assert!(bench.has_znode(paths[known + 1]) && !bench.has_closed(link));

@@ -5,13 +5,8 @@ use crate::wire::data_report::Condition;
 
 const INVALID: &str = "server.1=no-ports";
 
-fn proposal(zxid: i64, change: Txn) -> QuorumPacket {
-    QuorumPacket::new(packet::PROPOSAL, zxid, txn(zxid, change))
-}
-
 fn commit_reconfig(bench: &mut Bench, link: LinkId, text: &str, leader: i64) {
-    let (path, data) = ("/zookeeper/config".to_owned(), Some(text.as_bytes().into()));
-    bench.hear(link, proposal(FIRST, Txn::Reconfig(SetDataTxn { path, data, version: -1 })));
+    bench.hear(link, proposal(FIRST, reconfig_txn(text)));
     assert!(!bench.has_closed(link));
     bench.hear(link, QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, FIRST, leader.to_be_bytes()));
 }
@@ -87,11 +82,7 @@ fn a_revalidation_that_was_not_requested_ends_the_link_and_admits_no_client() {
 
 #[test]
 fn a_malformed_identity_is_ignored() {
-    let prepare = |mut replica, _: &mut _| {
-        set_identity(&mut replica, None, 2);
-        replica
-    };
-    let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+    let mut bench = Bench::prepared(2, THREE, |_| {}, with_identity);
     let link = bench.follow();
     bench.hear(link, QuorumPacket::new(packet::IDENTITY, 0, *b"1 2 three"));
     bench.hear(link, QuorumPacket::bare(packet::DIFF, 0));
@@ -109,10 +100,11 @@ fn an_invalid_configuration_ends_the_link_once_it_is_committed() {
 }
 
 #[test]
-fn an_invalid_configuration_in_newleader_leaves_the_membership_as_it_is() {
+fn an_invalid_configuration_in_a_sync_leaves_the_membership_as_it_is() {
     let mut bench = Bench::new(2, THREE);
     let link = bench.follow();
     bench.hear(link, QuorumPacket::bare(packet::DIFF, 0));
+    bench.hear_commit(link, &record(FIRST, 1, 1, reconfig_txn(INVALID)));
     bench.hear(link, QuorumPacket::new(packet::NEWLEADER, epoch_start(EPOCH), INVALID.as_bytes()));
     bench.log_done();
     bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));

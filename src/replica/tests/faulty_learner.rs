@@ -6,13 +6,9 @@ use crate::wire::session_report::SessionReport;
 
 const OBSERVER: i64 = 4;
 
-fn as_master(settings: &mut ReplicaSettings) {
-    settings.observers.master_port = Some(2191);
-}
-
 /// A leader and an observer master, both with fast failover.
 fn masters() -> [Bench; 2] {
-    [leased_leader(|_| {}), leased_follower(as_master).0]
+    [leased_leader(|_| {}), leased_follower(as_observer_master).0]
 }
 
 fn assert_is_dropped(bench: &Bench) {
@@ -66,19 +62,31 @@ fn a_forwarded_read_is_not_proposed() {
 }
 
 #[test]
-fn an_observer_master_waits_for_an_observer_while_its_transfer_makes_progress() {
+fn a_master_waits_for_an_observer_while_its_transfer_makes_progress() {
     for makes_progress in [false, true] {
-        let (mut bench, link) = follower(as_master);
-        bench.accept_observer(OBSERVER);
-        for _ in 0..40 {
-            bench.wait(8_000);
-            bench.hear(link, QuorumPacket::bare(packet::PING, 0));
-            if makes_progress {
-                bench.step(Event::Link { link: LEARNER, event: LinkEvent::Progress });
+        let (master, link) = follower(as_observer_master);
+        for (mut bench, link) in [(leader(|_| {}), None), (master, Some(link))] {
+            bench.accept_observer(OBSERVER);
+            for _ in 0..40 {
+                bench.wait(8_000);
+                link.inspect(|link| bench.hear(*link, QuorumPacket::bare(packet::PING, 0)));
+                if makes_progress {
+                    bench.step(Event::Link { link: LEARNER, event: LinkEvent::Progress });
+                }
             }
+            assert_eq!(bench.has_closed(LEARNER), !makes_progress);
         }
-        assert_eq!(bench.has_closed(LEARNER), !makes_progress);
     }
+}
+
+#[test]
+fn an_ack_of_another_epoch_does_not_hide_the_one_before_it() {
+    let mut bench = leader_of_three(|it, _| it);
+    bench.greet(0);
+    bench.log_done();
+    let acks = [FIRST, epoch_start(EPOCH + 1)].map(|zxid| QuorumPacket::bare(packet::ACK, zxid));
+    bench.step(Event::Link { link: FOLLOWER, event: LinkEvent::Packets(acks.into()) });
+    assert!(matches!(bench.told()[..], [ToIo::Session { .. }]));
 }
 
 #[test]

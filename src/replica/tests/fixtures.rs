@@ -4,10 +4,12 @@ use super::*;
 use crate::storage::MemberState;
 use crate::wire::data_report::Condition;
 use crate::wire::heartbeat::Heartbeat;
+use crate::wire::identity::Identity;
 use crate::wire::txn::CreateSessionTxn;
 
 pub(super) const THREE: &str = "server.1=h1:1:2\nserver.2=h2:1:2\nserver.3=h3:1:2\nversion=0";
 pub(super) const FAILOVER_MS: i64 = 400;
+pub(super) const FOLLOWER: LinkId = 3;
 pub(super) const EPHEMERAL: i32 = 1;
 pub(super) const SESSION: i64 = 0x1_0000_0000_0005;
 
@@ -15,6 +17,12 @@ pub(super) const SESSION: i64 = 0x1_0000_0000_0005;
 
 pub(super) fn with_failover(replica: Replica, _: &mut DataTree) -> Replica {
     replica.with_failover_timeout(FAILOVER_MS)
+}
+
+/// A server that has no ensemble ID yet.
+pub(super) fn with_identity(mut replica: Replica, _: &mut DataTree) -> Replica {
+    set_identity(&mut replica, None, 7);
+    replica
 }
 
 /// A server that has joined `epoch`, and whose history ends at `zxid`.
@@ -55,6 +63,28 @@ pub(super) fn leased_leader(change: impl FnOnce(&mut ReplicaSettings)) -> Bench 
     bench
 }
 
+/// Server 1 of three leads, with the Java server 3 as its follower on [`FOLLOWER`].
+pub(super) fn leader_of_three(prepare: impl FnOnce(Replica, &mut DataTree) -> Replica) -> Bench {
+    let mut bench = Bench::prepared(1, THREE, |_| {}, prepare);
+    bench.vote_for(1, (2, ServerState::Looking), None);
+    bench.vote_for(1, (3, ServerState::Looking), None);
+    bench.step(Event::LearnerConnected { link: FOLLOWER });
+    bench.hear(FOLLOWER, learner_info(packet::FOLLOWERINFO, 3));
+    bench.hear(FOLLOWER, QuorumPacket::new(packet::ACKEPOCH, 0, 0i32.to_be_bytes()));
+    (0..3).for_each(|_| bench.log_done());
+    bench.hear(FOLLOWER, QuorumPacket::bare(packet::ACK, epoch_start(EPOCH)));
+    bench.establish_alone();
+    bench
+}
+
+pub(super) fn as_observer_master(settings: &mut ReplicaSettings) {
+    settings.observers.master_port = Some(2191);
+}
+
+pub(super) fn standalone(settings: &mut ReplicaSettings) {
+    settings.quorum = None;
+}
+
 // ---- requests and transactions -----------------------------------------------------------------
 
 pub(super) fn create_request(path: &str, flags: i32) -> Vec<u8> {
@@ -79,6 +109,15 @@ pub(super) fn exists_request(path: &str) -> Vec<u8> {
 pub(super) fn create_txn(path: &str) -> Txn {
     let (path, acl) = (path.to_owned(), Acl::open_unsafe().into());
     Txn::Create(CreateTxn { path, acl, parent_cversion: -1, ..CreateTxn::default() })
+}
+
+pub(super) fn reconfig_txn(text: &str) -> Txn {
+    let (path, data) = ("/zookeeper/config".to_owned(), Some(text.as_bytes().into()));
+    Txn::Reconfig(SetDataTxn { path, data, version: -1 })
+}
+
+pub(super) fn proposal(zxid: i64, change: Txn) -> QuorumPacket {
+    QuorumPacket::new(packet::PROPOSAL, zxid, txn(zxid, change))
 }
 
 pub(super) fn apply(tree: &mut DataTree, zxid: i64, txn: &Txn) {
@@ -142,6 +181,28 @@ impl Bench {
     pub(super) fn follow(&mut self) -> LinkId {
         self.hear_of_leader(0);
         self.connect()
+    }
+
+    /// As [`Self::follow`], after its role has ended, in the next epoch.
+    pub(super) fn follow_next_leader(&mut self) -> LinkId {
+        self.log_done();
+        self.hear_of_leader(0);
+        let link = self.connect_silently();
+        let version = PROTOCOL_VERSION.to_be_bytes();
+        self.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH + 1), version));
+        self.log_done();
+        link
+    }
+
+    /// Completes the last connection to a leader, which says nothing yet.
+    pub(super) fn connect_silently(&mut self) -> LinkId {
+        let link = |command: Command| match command {
+            Command::ConnectLeader { link, .. } => Some(link),
+            _ => None,
+        };
+        let link = self.host.out.commands.drain(..).filter_map(link).next_back().expect("a leader");
+        self.step(Event::LeaderConnected { link });
+        link
     }
 
     /// An empty DIFF, up to UPTODATE. Discards the outputs.
@@ -306,6 +367,23 @@ impl Bench {
             _ => None,
         };
         self.host.out.commands.iter().rev().find_map(vote).expect("a vote")
+    }
+
+    /// The vote that server `sid` gets when it connects.
+    pub(super) fn vote_to(&mut self, sid: i64) -> Notification {
+        self.step(Event::PeerConnected { sid });
+        let vote = |command: &Command| match command {
+            Command::SendVote { to, notification } if *to == sid => Some(notification.clone()),
+            _ => None,
+        };
+        self.host.out.commands.iter().rev().find_map(vote).expect("a vote")
+    }
+
+    /// The identity of an empty server `sid` with the same server lines.
+    pub(super) fn identity_of(&mut self, sid: i64) -> Identity {
+        let own = Identity::take_from(&mut self.vote_to(sid)).expect("an identity");
+        let (address, receiver_address) = (own.receiver_address.unwrap(), Some(own.address));
+        Identity { sid, instance: sid as u64, address, receiver_address, ..Identity::default() }
     }
 
     pub(super) fn log_commands(&self) -> impl Iterator<Item = &LogCommand> {

@@ -39,7 +39,12 @@ fn a_sync_reports_how_long_it_has_waited_for_the_leader() {
     };
     let mut bench = Bench::new(2, THREE);
     assert_eq!(report(&bench), None);
-    let link = bench.follow();
+    bench.hear_of_leader(EPOCH);
+    let link = bench.connect_silently();
+    assert_eq!(report(&bench), None, "the leader has not accepted it");
+    let version = PROTOCOL_VERSION.to_be_bytes();
+    bench.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH), version));
+    bench.log_done();
     bench.wait(3_000);
     assert_eq!(report(&bench), Some((link, 3_000)));
     bench.hear(link, QuorumPacket::bare(packet::DIFF, 0));
@@ -98,4 +103,35 @@ fn the_report_says_why_a_voter_is_unreachable() {
         bench.step(Event::PeerSilent { sid: 1, why: (&io::Error::new(kind, "no route")).into() });
         assert_eq!(bench.replica().report().unreachable, [(1, Some(cause)), (3, None)]);
     }
+}
+
+/// Only members are recorded, which bounds the table.
+#[test]
+fn a_failure_to_reach_a_server_is_forgotten_if_that_is_no_member() {
+    let mut bench = Bench::new(2, &config("participant", 0));
+    bench.step(Event::PeerSilent { sid: 3, why: UnreachableCause::Refuses });
+    bench.vote(1, ServerState::Looking, Some(THREE.replace("=0", "=1")));
+    assert_eq!(bench.replica().report().unreachable, [(1, None), (3, None)]);
+}
+
+#[test]
+fn a_probe_that_is_repeated_while_the_leader_is_dialled_is_answered() {
+    let mut bench = Bench::new(2, THREE);
+    bench.hear_of_leader(EPOCH);
+    let is_answered = [probe(&mut bench), probe(&mut bench)];
+    bench.log_done();
+    assert!(is_answered[1]());
+    assert!(!bench.host.out.log.iter().any(|it| matches!(it, LogOrder::Send { .. })));
+}
+
+#[test]
+fn a_leader_reports_its_learners_once_it_is_established() {
+    let candidate = Bench::new(1, &config("observer", 0)).replica().report();
+    assert_eq!((candidate.learners, candidate.synced_observers), (None, None));
+    let mut bench = leader_of_three(|it, _| it);
+    bench.sync_observer(4);
+    let report = bench.replica().report();
+    let learners = report.learners.unwrap();
+    assert_eq!((learners.connected, learners.synced_followers, report.observers), (2, 1, vec![4]));
+    assert!(bench.replica().has_committed_tree());
 }

@@ -67,3 +67,22 @@ fn after_a_pause_a_sole_leader_answers_only_with_a_new_yes() {
     let told = bench.told();
     assert!(matches!(told[..], [ToIo::Replies { .. }]), "{told:?}");
 }
+
+#[test]
+fn a_confirmation_that_arrives_after_the_role_has_ended_answers_nothing() {
+    let (mut bench, session) = with_hung_follower();
+    bench.request(session, 1, code::SYNC, exists_request("/"));
+    let query = bench.host.oracle_query.take().expect("a query");
+    bench.driver.replica_mut().step_down("its disk hangs", &mut bench.host.out);
+    bench.input(Input::OracleConfirms(query));
+    assert_eq!(bench.replies(), []);
+}
+
+/// An oracle grants quorums that no peer can see.
+#[test]
+fn a_leader_with_an_oracle_has_no_lease() {
+    let mut bench = leased_leader(|_| {});
+    assert!(bench.replica().client_lease().is_some());
+    bench.step(Event::Oracle { answer: true });
+    assert_eq!(bench.replica().client_lease(), None);
+}

@@ -16,8 +16,7 @@ fn parse(text: &str) -> Arc<QuorumConfig> {
 }
 
 fn reconfig(role: &str, zxid: i64) -> Txn {
-    let (path, data) = ("/zookeeper/config".to_owned(), members(role, zxid).into_bytes());
-    Txn::Reconfig(SetDataTxn { path, data: Some(data.into()), version: -1 })
+    reconfig_txn(&members(role, zxid))
 }
 
 impl Bench {
@@ -313,5 +312,59 @@ fn a_reconfiguration_is_refused_if_its_version_would_not_be_later() {
         bench.request(session, 1, code::RECONFIG, request.to_bytes());
         bench.log_done();
         assert_eq!(bench.replies() == [(1, ErrorCode::NewConfigNoQuorum as i32)], is_refused);
+    }
+}
+
+#[test]
+fn the_configuration_in_newleader_is_saved_only_if_it_is_new_and_reconfiguration_is_enabled() {
+    for (is_enabled, version, is_saved) in
+        [(true, FIRST, true), (true, 0, false), (false, FIRST, false)]
+    {
+        let mut bench = Bench::with(2, &members("participant", 0), |settings| {
+            settings.quorum.as_mut().unwrap().election.reconfig_enabled = is_enabled;
+        });
+        let link = bench.join();
+        bench.hear_diff(link, Vec::new());
+        bench.hear_newleader(link, members("participant", version));
+        assert_eq!(bench.log_commands().any(|it| matches!(it, LogCommand::Members(_))), is_saved);
+    }
+}
+
+/// One from a later epoch dates from before a restore, and the leader has activated it.
+#[test]
+fn the_configuration_in_newleader_is_activated_unless_its_transaction_is_pending() {
+    for (version, is_active) in [(FIRST, false), (epoch_start(EPOCH + 1), true)] {
+        let mut bench = Bench::new(2, &members("participant", 0));
+        let link = bench.join();
+        bench.hear_diff(link, Vec::new());
+        bench.hear_newleader(link, members("participant", version));
+        bench.log_done();
+        bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
+        assert_eq!(bench.replica().membership().version == version, is_active);
+    }
+}
+
+#[test]
+fn a_follower_that_is_demoted_just_before_uptodate_does_not_serve_as_a_follower() {
+    let mut bench = Bench::new(2, &members("participant", 0));
+    let link = bench.join();
+    bench.hear_diff(link, Vec::new());
+    bench.hear_newleader(link, members("participant", 0));
+    bench.hear_commit(link, &record(FIRST, 1, 1, reconfig("observer", FIRST)));
+    (0..2).for_each(|_| bench.log_done());
+    bench.hear(link, QuorumPacket::bare(packet::UPTODATE, -1));
+    assert!(bench.has_closed(link) && bench.serve_orders().is_empty());
+    assert_eq!(bench.replica().membership().version, FIRST);
+}
+
+/// The host has closed that port in between.
+#[test]
+fn a_plaintext_port_is_opened_again_after_a_line_with_only_a_tls_port() {
+    let mut bench = Bench::new(2, &members("participant", 0));
+    for (version, ports, opens) in [(1, ";2181", true), (2, ";;2281", false), (3, ";2181", true)] {
+        let next = members(&format!("participant{ports}"), version);
+        bench.vote(1, ServerState::Looking, Some(next));
+        let mut commands = bench.host.out.commands.drain(..);
+        assert_eq!(commands.any(|it| matches!(it, Command::ListenForClients(_))), opens);
     }
 }

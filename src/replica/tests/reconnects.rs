@@ -6,6 +6,13 @@ use crate::wire::quorum::SessionTouch;
 
 const OTHER: ConnId = ConnId(8);
 
+fn with_secrets(secrets: &SessionSecrets) -> Bench {
+    leader(|settings| {
+        settings.quorum = None;
+        Arc::get_mut(&mut settings.auth).unwrap().session_secrets = secrets.clone();
+    })
+}
+
 #[test]
 fn a_request_on_the_previous_connection_of_a_session_is_not_executed() {
     let mut bench = leader(|settings| settings.quorum = None);
@@ -24,10 +31,7 @@ fn a_request_on_the_previous_connection_of_a_session_is_not_executed() {
 fn a_client_counts_as_having_an_old_password_until_it_presents_the_new_one() {
     let file = b"0123456789abcdefghijklmnopqrstuvwxyz\njava";
     let secrets = SessionSecrets::parse(file).unwrap();
-    let mut bench = leader(|settings| {
-        settings.quorum = None;
-        Arc::get_mut(&mut settings.auth).unwrap().session_secrets = secrets.clone();
-    });
+    let mut bench = with_secrets(&secrets);
     let session = bench.open_session();
     assert_eq!(bench.replica().old_session_passwords(), 0);
     let current = secrets.issue(session);
@@ -53,5 +57,19 @@ fn a_learner_without_a_barrier_is_answered_after_the_earlier_writes_of_the_sessi
         assert_eq!(bench.has_sent(LEARNER, packet::REVALIDATE), has_barrier);
         bench.log_done();
         assert_eq!(bench.has_sent(LEARNER, packet::REVALIDATE), !has_barrier);
+    }
+}
+
+/// Without a secret, anyone can compute the right password, and Java closes that connection too.
+#[test]
+fn a_wrong_password_is_refused_and_with_a_secret_leaves_the_session_connected() {
+    for (file, stays) in [("java", false), ("0123456789abcdefghijklmnopqrstuvwxyz", true)] {
+        let mut bench = with_secrets(&SessionSecrets::parse(file.as_bytes()).unwrap());
+        let session = bench.open_session();
+        bench.resume_on(OTHER, session, [0; 16]);
+        let told = bench.told();
+        assert!(matches!(told.last(), Some(ToIo::Session { conn: OTHER, session: 0, .. })));
+        assert_eq!(matches!(told[0], ToIo::Close { conn: CONN, .. }), !stays);
+        assert_eq!(bench.replica().old_session_passwords(), 0);
     }
 }

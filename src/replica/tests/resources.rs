@@ -4,10 +4,6 @@ use super::*;
 
 const MB: usize = 1 << 20;
 
-fn standalone(settings: &mut ReplicaSettings) {
-    settings.quorum = None;
-}
-
 fn write(bench: &mut Bench, session: i64, path: &str, bytes: usize) -> i32 {
     let mut body = Vec::new();
     body.put_str(path);
@@ -64,4 +60,42 @@ fn an_idle_server_frees_what_a_snapshot_has_kept_without_sleeping() {
         bench.batch(Vec::new());
     }
     assert!(bench.driver.sleep_ms(bench.host.now) > 0);
+}
+
+#[test]
+fn a_follower_keeps_fewer_recent_transactions_while_memory_is_short() {
+    let (mut bench, link) = follower(|_| {});
+    let limit = MemoryLimit::configured(32 * MB);
+    let mut zxids = FIRST..;
+    for (free, expected) in [(32 * MB, MB / 2..=MB), (MB, 1..=MB / 8)] {
+        bench.input(Input::Memory { limit, free });
+        for zxid in zxids.by_ref().take(30) {
+            let write =
+                SetDataTxn { path: "/".into(), data: Some([0; MB / 20].into()), version: 1 };
+            bench.hear_commit(link, &record(zxid, 1, 1, Txn::SetData(write)));
+        }
+        let memory = bench.replica().memory();
+        assert!(expected.contains(&memory.recent_transactions), "{memory:?}");
+        assert!(memory.log_queue > MB);
+    }
+}
+
+#[test]
+fn a_server_refuses_growth_at_half_its_limit_while_memory_is_critical() {
+    let mut bench = leader(standalone);
+    let session = bench.open_session();
+    let limit = MemoryLimit::configured(MB);
+    for (free, expected) in [(0, ErrorCode::QuotaExceeded as i32), (MB, 0)] {
+        bench.input(Input::Memory { limit, free });
+        assert_eq!(write(&mut bench, session, "/", MB / 4), expected);
+    }
+}
+
+#[test]
+fn the_queue_of_a_burst_of_outputs_is_not_kept() {
+    for (capacity, kept) in [(100, 100), (100_000, 0)] {
+        let mut queue = Vec::<u8>::new();
+        outputs::reuse(Vec::with_capacity(capacity), &mut queue);
+        assert_eq!(queue.capacity(), kept);
+    }
 }

@@ -48,3 +48,19 @@ fn an_observer_without_a_log_reloads_instead_of_leading() {
     bench.step(Event::Vote { from: 1, notification: vote(2, FIRST + 2) });
     assert!(bench.reload_ordered() && !bench.leads());
 }
+
+/// It would tell the leader a zxid that is not on its disk.
+#[test]
+fn a_promoted_observer_follows_no_winner_while_it_reloads() {
+    let (mut bench, link) = observer();
+    bench.lose(link);
+    bench.log_done();
+    let promotion = config("participant", FIRST + 1);
+    bench.vote(1, ServerState::Looking, Some(promotion));
+    assert!(bench.reload_ordered());
+    bench.vote(1, ServerState::Leading, None);
+    assert!(!bench.dials());
+    bench.reloaded();
+    bench.vote(1, ServerState::Leading, None);
+    assert!(bench.dials());
+}

@@ -1,0 +1,115 @@
+//! Leases and timeouts with fast failover.
+
+use super::*;
+use crate::wire::data_report;
+use crate::wire::heartbeat::{Heartbeat, HeartbeatReply};
+use crate::wire::peer_status::{PeerStatus, Phase};
+use crate::wire::txn::CreateSessionTxn;
+
+/// A vote for the established leader 1, from a server that supports fast failover.
+fn serving_vote(from: i64) -> Notification {
+    let state = if from == 1 { ServerState::Leading } else { ServerState::Following };
+    let mut vote = Notification { peer_epoch: EPOCH, ..ballot(1, state, THREE) };
+    data_report::attach_failover_support(&mut vote);
+    vote
+}
+
+/// A follower all of whose peers support fast failover.
+fn fast_follower(change: impl FnOnce(&mut ReplicaSettings)) -> (Bench, LinkId) {
+    let (mut bench, link) = leased_follower(change);
+    for from in [1, 3] {
+        bench.step(Event::Vote { from, notification: serving_vote(from) });
+    }
+    (bench, link)
+}
+
+fn status(bench: &mut Bench) -> PeerStatus {
+    PeerStatus::take_from(&mut bench.vote_to(1)).expect("a status")
+}
+
+fn lease(bench: &Bench) -> i64 {
+    bench.replica().client_lease().expect("a lease").0
+}
+
+#[test]
+fn a_follower_sleeps_between_heartbeats() {
+    let (mut bench, _) = fast_follower(|_| {});
+    bench.wait(10);
+    assert!(bench.driver.sleep_ms(bench.host.now) > 0);
+}
+
+#[test]
+fn a_heartbeat_in_a_vote_renews_the_lease_only_if_it_is_from_the_master() {
+    for (from, renews) in [(1, true), (3, false)] {
+        let (mut bench, _) = fast_follower(|_| {});
+        bench.wait(100);
+        let now = bench.host.now.mono;
+        let heartbeat = Heartbeat { sent_at: 2, echo: Some(now), allowance: 0, lease_age: Some(0) };
+        let mut notification = serving_vote(from);
+        heartbeat.attach_to(1, &mut notification);
+        bench.step(Event::Vote { from, notification });
+        assert_eq!(lease(&bench), if renews { now } else { NOW.mono });
+    }
+}
+
+#[test]
+fn a_heartbeat_reply_carries_the_followers_alert() {
+    let (mut bench, link) = leased_follower(|_| {});
+    bench.input(Input::Alert(Some("Low disk space".into())));
+    let heartbeat = Heartbeat { sent_at: 2, echo: Some(0), allowance: 0, lease_age: Some(0) };
+    bench.hear(link, heartbeat.to_packet());
+    let (_, alert) = HeartbeatReply::from_packet(&bench.packets(link).pop().unwrap()).unwrap();
+    assert_eq!(alert.as_deref(), Some("Low disk space"));
+}
+
+/// An election that a reconfiguration survives closes all held connections.
+#[test]
+fn a_follower_waits_longer_for_its_leader_during_a_reconfiguration() {
+    let reconfig = reconfig_txn(&THREE.replace("=0", &format!("={FIRST:x}")));
+    for (pending, phase) in [(create_txn("/a"), Phase::Suspecting), (reconfig, Phase::Serving)] {
+        let (mut bench, link) = fast_follower(|_| {});
+        bench.hear(link, proposal(FIRST, pending));
+        bench.log_done();
+        (0..20).for_each(|_| bench.wait(50));
+        assert_eq!(status(&mut bench).phase, phase);
+    }
+}
+
+/// Reads need no disk, but joining the next epoch does.
+#[test]
+fn a_hung_disk_closes_the_connections_of_global_sessions_only_once_they_are_held() {
+    let (mut bench, link) = fast_follower(|settings| settings.local_sessions = true);
+    let timeout = CreateSessionTxn { timeout: 10_000 };
+    bench.hear_commit(link, &record(FIRST, SESSION, 0, Txn::CreateSession(timeout)));
+    bench.greet(SESSION);
+    bench.hear_revalidated(link, SESSION);
+    bench.hear(link, QuorumPacket::bare(packet::SYNC, 0));
+    bench.told();
+    let told_within = |bench: &mut Bench, ms| {
+        for _ in 0..ms / 50 {
+            bench.wait(50);
+            let echo = status(bench).sequence;
+            let mut notification = serving_vote(1);
+            PeerStatus { can_lead: true, echo, ..PeerStatus::default() }
+                .attach_to(&mut notification);
+            bench.step(Event::Vote { from: 1, notification });
+        }
+        bench.told()
+    };
+    assert!(told_within(&mut bench, 1_000).is_empty());
+    bench.lose(link);
+    assert!(matches!(told_within(&mut bench, 200)[..], [ToIo::Close { conn: CONN, .. }, ..]));
+}
+
+#[test]
+fn a_pause_of_a_leader_with_a_lease_extends_a_session_by_that_pause_only() {
+    let mut bench = leased_leader(|_| {});
+    bench.open_session();
+    bench.wait(5_000);
+    bench.host.now.mono += 60_000;
+    bench.batch(Vec::new());
+    for (ms, has_expired) in [(4_000, false), (3_000, true)] {
+        bench.wait(ms);
+        assert_eq!(bench.has_logged(FIRST + 1), has_expired);
+    }
+}
