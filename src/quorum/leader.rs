@@ -571,11 +571,11 @@ impl LeaderCore {
             }
             let upto = match &self.pending {
                 Some(p) if front < p.zxid => upto.min(p.zxid - 1),
-                Some(p) if front == p.zxid => match self.may_activate(out) {
+                Some(_) => match self.may_activate(out) {
                     true => front,
                     false => return,
                 },
-                _ => upto,
+                None => upto,
             };
             self.commit_upto(upto, out);
         }
@@ -615,8 +615,8 @@ impl LeaderCore {
             assert_eq!(done.zxid, self.last_committed + 1, "commits must be consecutive");
             last = done.zxid;
             self.confirmations.release_before(done.zxid, out);
-            if self.pending.as_ref().is_some_and(|p| p.zxid == done.zxid) {
-                self.commit_reconfig(&done, out);
+            if let Some(pending) = self.pending.take_if(|p| p.zxid == done.zxid) {
+                self.commit_reconfig(pending, &done, out);
             } else {
                 self.announce_commit(&done, out);
             }
@@ -753,7 +753,7 @@ impl LeaderCore {
                 if l.undoes && (zxid > self.last_committed || self.pending.is_some()) {
                     l.awaited_at = now.min(since + (FSYNC_FACTOR - 1) * sync);
                 }
-                if l.acked < zxid && now - since.max(l.awaited_at) > sync {
+                if now - since.max(l.awaited_at) > sync {
                     given_up.push((
                         *link,
                         format!("ACK timeout: server {} has not acknowledged {zxid:#x}", l.sid),

@@ -177,7 +177,7 @@ impl ObserverMasterCore {
             (Stage::AcksEpoch, packet::ACKEPOCH) => {
                 // Its epoch matters to a leader only.
                 learner.stage = Stage::AwaitsSync { peer: packet.zxid };
-                self.find_history(link, out);
+                self.find_histories(out);
                 Ok(())
             }
             (Stage::Syncing, packet::ACK) => {
@@ -216,21 +216,19 @@ impl ObserverMasterCore {
 
     // ---- synchronisation -------------------------------------------------------------------
 
-    /// Whether an observer has seen more of this epoch than this server: it was told by a quicker
-    /// master. What it has is committed or soon will be, so there is nothing to truncate.
-    fn is_behind(&self, peer: i64) -> bool {
-        epoch_of(peer) == self.epoch && counter_of(peer) != 0 && peer > self.committed
-    }
-
-    fn find_history(&mut self, link: LinkId, out: &mut Vec<ObserverMasterOutput>) {
-        let stage = self.learners.get(&link).map(|l| l.stage);
-        let Some(Stage::AwaitsSync { peer }) = stage else { return };
-        if self.is_behind(peer) {
-            return;
-        }
-        if let Some(learner) = self.learners.get_mut(&link) {
-            learner.stage = Stage::AwaitsHistory { peer };
-            out.push(ObserverMasterOutput::FindHistory { link, peer });
+    /// Begins the sync of each waiting observer, unless it has seen more of this epoch than this
+    /// server: it was told by a quicker master. What it has is committed or soon will be, so there
+    /// is nothing to truncate.
+    fn find_histories(&mut self, out: &mut Vec<ObserverMasterOutput>) {
+        let is_ahead =
+            |peer| epoch_of(peer) == self.epoch && counter_of(peer) != 0 && peer > self.committed;
+        for (&link, learner) in &mut self.learners {
+            if let Stage::AwaitsSync { peer } = learner.stage
+                && !is_ahead(peer)
+            {
+                learner.stage = Stage::AwaitsHistory { peer };
+                out.push(ObserverMasterOutput::FindHistory { link, peer });
+            }
         }
     }
 
@@ -310,11 +308,7 @@ impl ObserverMasterCore {
     fn pass_on(&mut self, inform: &QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
         self.committed = inform.zxid;
         self.send_all(inform, out);
-        let waits = |l: &Learner| matches!(l.stage, Stage::AwaitsSync { .. });
-        let waiting = self.learners.iter().filter(|(_, l)| waits(l));
-        for link in waiting.map(|(link, _)| *link).collect::<Vec<_>>() {
-            self.find_history(link, out);
-        }
+        self.find_histories(out);
     }
 
     fn send_all(&self, packet: &QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
@@ -357,16 +351,14 @@ impl ObserverMasterCore {
         valid: bool,
         out: &mut Vec<ObserverMasterOutput>,
     ) -> bool {
-        let asked = self.revalidations.front().is_some_and(|first| first.session == session);
-        if !asked {
-            return false;
-        }
-        let Some(first) = self.revalidations.pop_front() else { return false };
+        let asked = self.revalidations.front().filter(|first| first.session == session);
+        let Some(&Revalidation { link, timeout, .. }) = asked else { return false };
+        self.revalidations.pop_front();
         let answer = Revalidated { session_id: session, valid }.to_bytes();
         let packet = QuorumPacket::new(packet::REVALIDATE, 0, answer);
-        out.push(ObserverMasterOutput::Send { link: first.link, packet });
+        out.push(ObserverMasterOutput::Send { link, packet });
         if valid {
-            out.push(ObserverMasterOutput::Touch(vec![(session, first.timeout)]));
+            out.push(ObserverMasterOutput::Touch(vec![(session, timeout)]));
         }
         true
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::config::{PeerRole, QuorumConfig};
+use crate::config::{Hierarchy, PeerRole, QuorumConfig};
 
 /// The quorums of one configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl QuorumVerifier {
                 }
                 with > all / 2
             }
-            Some(_) => self.has_most_groups(has),
+            Some(hierarchy) => self.has_most_groups(hierarchy, has),
         }
     }
 
@@ -65,8 +65,7 @@ impl QuorumVerifier {
     }
 
     /// More than half of the weight in more than half of the groups that have any weight.
-    fn has_most_groups(&self, has: impl Fn(i64) -> bool) -> bool {
-        let Some(hierarchy) = &self.config.hierarchy else { return false };
+    fn has_most_groups(&self, hierarchy: &Hierarchy, has: impl Fn(i64) -> bool) -> bool {
         // Group → its weight, and the weight of those who have it. Weights come from a text of
         // anybody's making: they must not overflow.
         let mut groups: BTreeMap<i64, (i128, i128)> = BTreeMap::new();

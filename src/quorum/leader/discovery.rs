@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::synchronization::find_history;
 use super::{LeaderCore, LeaderOutput, Learner, LinkId, Phase, Stage, StateSummary, learners};
 use crate::base::log_limiter::LogLimiter;
 use crate::quorum::observation::violation;
@@ -94,7 +95,7 @@ impl LeaderCore {
     /// an ensemble that has another history: somebody exchanged a disk, or a majority has lost its
     /// own.
     fn is_stranger(&mut self, link: LinkId, now: i64) -> bool {
-        let Some(learner) = self.learners.get(&link) else { return false };
+        let learner = &self.learners[&link];
         let sid = learner.sid;
         let last = learner.last_zxid.or_else(|| self.candidacies.get(&sid).copied());
         let last = epoch_of(last.unwrap_or_default());
@@ -191,7 +192,7 @@ impl LeaderCore {
                 }
                 self.try_finish_epoch(now, out);
             }
-            _ => self.find_history(link, out),
+            _ => find_history(link, learner, out),
         }
         Ok(())
     }
@@ -219,9 +220,8 @@ impl LeaderCore {
         self.phase = Phase::Synchronization;
         self.extend_deadline(now);
         out.push(LeaderOutput::SetCurrentEpoch(self.epoch));
-        let waiting: Vec<LinkId> = self.links(|l| matches!(l.stage, Stage::AwaitsSync { .. }));
-        for link in waiting {
-            self.find_history(link, out);
+        for (link, learner) in &mut self.learners {
+            find_history(*link, learner, out);
         }
     }
 }

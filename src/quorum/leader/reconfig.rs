@@ -67,8 +67,13 @@ impl LeaderCore {
         self.propose_config(self.last_proposed, config);
     }
 
-    pub(super) fn commit_reconfig(&mut self, done: &Outstanding, out: &mut Vec<LeaderOutput>) {
-        let Some(designated) = self.activate_config(out) else { return };
+    pub(super) fn commit_reconfig(
+        &mut self,
+        pending: PendingConfig,
+        done: &Outstanding,
+        out: &mut Vec<LeaderOutput>,
+    ) {
+        let designated = self.activate_config(pending, out);
         for (link, learner) in self.learners.iter().filter(|(_, l)| l.forwarding()) {
             let packet = if learner.observer {
                 let data = write_inform_and_activate(designated, done.proposal.payload());
@@ -110,14 +115,17 @@ impl LeaderCore {
 
     /// The pending configuration is in force from here on. Says who shall lead under it: if that is
     /// another, this leader commits nothing any more, and followers leave it.
-    pub(super) fn activate_config(&mut self, out: &mut Vec<LeaderOutput>) -> Option<i64> {
-        let pending = self.pending.take()?;
+    pub(super) fn activate_config(
+        &mut self,
+        pending: PendingConfig,
+        out: &mut Vec<LeaderOutput>,
+    ) -> i64 {
         let designated_leader = self.designated_leader(&pending);
         self.may_commit = designated_leader == self.settings.my_id;
         let config = Arc::clone(pending.verifier.config());
         self.verifier = pending.verifier;
         out.push(LeaderOutput::Activate { config, designated_leader });
-        Some(designated_leader)
+        designated_leader
     }
 
     /// This server if it stays a voter under the same address, or becomes one, else the new voter
@@ -134,9 +142,8 @@ impl LeaderCore {
         {
             return me;
         }
-        let is_candidate = |l: &&Learner| {
-            l.sid != me && l.acked >= pending.zxid && pending.verifier.is_voter(l.sid)
-        };
+        let is_candidate =
+            |l: &&Learner| l.acked >= pending.zxid && pending.verifier.is_voter(l.sid);
         let acked = self.learners.values().filter(|l| !l.observer).filter(is_candidate);
         let has_weight = |l: &Learner| pending.verifier.weight(l.sid) != 0;
         acked.max_by_key(|l| (has_weight(l), l.acked, l.sid)).map_or(me, |l| l.sid)

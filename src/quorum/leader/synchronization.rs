@@ -4,17 +4,18 @@
 
 use std::sync::Arc;
 
-use super::{LeaderCore, LeaderOutput, LinkId, OnDisk, Phase, Stage, learners};
+use super::{LeaderCore, LeaderOutput, Learner, LinkId, OnDisk, Phase, Stage, learners};
 use crate::wire::epoch_start;
 
-impl LeaderCore {
-    pub(super) fn find_history(&mut self, link: LinkId, out: &mut Vec<LeaderOutput>) {
-        let Some(learner) = self.learners.get_mut(&link) else { return };
-        let Stage::AwaitsSync { peer } = learner.stage else { return };
+/// Begins the sync of a learner, if it has acknowledged the epoch.
+pub(super) fn find_history(link: LinkId, learner: &mut Learner, out: &mut Vec<LeaderOutput>) {
+    if let Stage::AwaitsSync { peer } = learner.stage {
         learner.stage = Stage::AwaitsHistory { peer };
         out.push(LeaderOutput::FindHistory { link, peer });
     }
+}
 
+impl LeaderCore {
     /// Queues everything a learner lacks and from here on forwards what happens: sync packets,
     /// NEWLEADER, then (participants) what is proposed and not committed. Java's leaders send that
     /// before NEWLEADER, which makes its servers up to 3.9.2 leave if it is committed before they
@@ -84,7 +85,9 @@ impl LeaderCore {
         self.last_committed = epoch_start(self.epoch);
         self.next_ping = now + self.settings.tick_ms / 2;
         out.push(LeaderOutput::Established { epoch: self.epoch });
-        self.activate_config(out);
+        if let Some(pending) = self.pending.take() {
+            self.activate_config(pending, out);
+        }
         let synced: Vec<LinkId> = self.links(|l| l.stage == Stage::Synced);
         for link in synced {
             self.activate(link, now, out);
