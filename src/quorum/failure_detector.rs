@@ -658,6 +658,18 @@ mod tests {
     }
 
     #[test]
+    fn a_reply_in_a_vote_counts_only_for_the_live_link_that_it_names() {
+        let (mut timeouts, mut monitor) = (Timeouts::new(400, 10_000), LearnerMonitor::default());
+        timeouts.advance(50);
+        monitor.offer(1, Some(0), timeouts.clock());
+        monitor.on_reply(1, HeartbeatReply { sent_at: 7, echo: 50 }, Some(0), timeouts.clock());
+        let is_live = |(link, offered_at)| monitor.is_live_link(link, offered_at, &timeouts);
+        assert_eq!([(1, 50), (1, 0), (2, 50)].map(is_live), [true, false, false]);
+        run_until(&mut timeouts, 450);
+        assert!(!monitor.is_live_link(1, 50, &timeouts));
+    }
+
+    #[test]
     fn the_lease_of_a_master_that_never_hears_the_answer_to_its_offer_gets_old() {
         let timeouts = Timeouts::new(400, 10_000);
         let at = |now| Clock { now, running: now };

@@ -808,6 +808,8 @@ impl LeaderCore {
 }
 
 #[cfg(test)]
+mod broadcast_tests;
+#[cfg(test)]
 mod confirmation_tests;
 #[cfg(test)]
 mod discovery_tests;

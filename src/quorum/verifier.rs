@@ -262,4 +262,18 @@ mod tests {
             assert_eq!(joint.is_quorum(|sid| sid == 1), expected, "{roles} {answer:?}");
         }
     }
+
+    #[test]
+    fn the_oracle_does_not_override_weights() {
+        let weighted = config(&(servers("pp") + "group.1=1:2\nweight.2=3"));
+        let mut joint = JointVerifier::new(weighted, None);
+        joint.set_oracle(Some(true));
+        assert_eq!([1, 2].map(|alone| joint.is_quorum(|sid| sid == alone)), [false, true]);
+    }
+
+    #[test]
+    fn an_observer_adds_no_weight_to_a_quorum() {
+        let verifier = QuorumVerifier::new(config(&(servers("ppo") + "group.1=1:2:3\nweight.3=1")));
+        assert!(verifier.is_quorum(|sid| sid != 3) && !verifier.is_quorum(|sid| sid != 2));
+    }
 }

@@ -311,4 +311,13 @@ mod tests {
         assert_eq!(t.set_owner(id, Some(ME)), Ok(()));
         assert_eq!(t.check_session(id, FOLLOWER), Err(ErrorCode::SessionMoved));
     }
+
+    #[test]
+    fn the_global_owner_decides_while_a_session_is_still_local_too() {
+        let mut t = tracker(TrackerKind::Leader { local_sessions: true });
+        let id = t.create_session(4000, 0);
+        t.track_session(id, 4000, 0);
+        assert_eq!(t.check_global_session(id, FOLLOWER), Ok(()));
+        assert_eq!(t.check_session(id, ME), Err(ErrorCode::SessionMoved));
+    }
 }

@@ -47,3 +47,20 @@ fn the_end_of_shunning_does_not_disturb_another_leader() {
     assert_eq!(step_at(&mut election, Event::Tick, 2_000), []);
     assert_eq!(election.state(), Following);
 }
+
+#[test]
+fn an_excluded_server_follows_without_a_quorum_only_if_it_has_data_and_the_sender_leads() {
+    for (last_logged_zxid, named, follows) in [(7, 3, true), (-1, 3, false), (7, 2, false)] {
+        let (mut election, mut out) = (looking(1), Vec::new());
+        step(&mut election, Event::Start { current_epoch: 5, last_logged_zxid });
+        election.exclude([1].into(), 0, &mut out);
+        let config = Some(election.config_text.clone());
+        election.follow_unconfirmed(
+            3,
+            &Notification { config, ..says(Leading, named) },
+            true,
+            &mut out,
+        );
+        assert_eq!(decided(&out), follows.then_some((Following, 3)), "{last_logged_zxid} {named}");
+    }
+}

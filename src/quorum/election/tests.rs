@@ -354,6 +354,15 @@ fn servers_without_a_vote_are_told_of_a_leader_unasked() {
     assert_eq!(hear(&mut election, 8, says(Observing, 3)), []);
 }
 
+/// That epoch would let this server beat a candidate with a longer log.
+#[test]
+fn an_epoch_that_is_established_after_the_role_has_ended_does_not_change_the_vote() {
+    let mut election = looking(2);
+    let vote = election.vote();
+    step(&mut election, Event::EpochEstablished { epoch: 6 });
+    assert_eq!(election.vote(), vote);
+}
+
 #[test]
 fn who_do_not_agree_who_votes_do_not_chat_for_ever() {
     // 1 does not know 3, which is in a later round.

@@ -16,7 +16,7 @@ fn candidate(voters: &str) -> Scene {
 }
 
 impl Scene {
-    fn introduce(&mut self, sid: i64, accepted_epoch: i64) {
+    pub(super) fn introduce(&mut self, sid: i64, accepted_epoch: i64) {
         self.core.connected(sid as LinkId, 0);
         self.packet(sid, info(sid, accepted_epoch, PROTOCOL_VERSION));
     }
@@ -25,7 +25,7 @@ impl Scene {
         self.packet(sid, QuorumPacket::new(packet::ACKEPOCH, zxid, current_epoch.to_be_bytes()));
     }
 
-    pub(super) fn step_down_reason(&self) -> Option<&str> {
+    fn step_down_reason(&self) -> Option<&str> {
         self.out.iter().find_map(|output| match output {
             LeaderOutput::StepDown { reason } => Some(reason.as_str()),
             _ => None,
@@ -34,7 +34,7 @@ impl Scene {
 
     /// Asserts that the only output closes `link`, for a reason that contains `expected`.
     #[track_caller]
-    pub(super) fn assert_closed(&mut self, link: LinkId, expected: &str) {
+    fn assert_closed(&mut self, link: LinkId, expected: &str) {
         let out = std::mem::take(&mut self.out);
         let [LeaderOutput::Close { link: closed, reason }] = &out[..] else { panic!("{out:?}") };
         assert!(*closed == link && reason.contains(expected), "{out:?}");
@@ -106,6 +106,15 @@ fn a_lagging_leader_steps_down_at_once_only_if_a_replaced_disk_has_elected_it() 
         assert!(matches!(scene.out.last(), Some(LeaderOutput::Close { link: 2, .. })), "{what}");
         let blames_disk = scene.step_down_reason().map(|it| it.contains("replaced disk"));
         assert_eq!(blames_disk, steps_down.then_some(true), "{what}");
+    }
+}
+
+#[test]
+fn only_a_voter_that_has_accepted_a_later_epoch_deposes_the_leader() {
+    for (sid, steps_down) in [(2, true), (4, false)] {
+        let mut scene = Scene::leading(&config("1 2 3 4o", 5), &[1]);
+        scene.introduce(sid, 7);
+        assert_eq!(scene.step_down_reason().is_some(), steps_down, "server {sid}");
     }
 }
 

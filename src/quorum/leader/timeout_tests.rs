@@ -49,3 +49,26 @@ fn a_pending_reconfiguration_postpones_the_ack_timeout() {
         assert_eq!(closed_at, Some(expected));
     }
 }
+
+#[test]
+fn sending_to_a_synced_learner_does_not_postpone_its_timeout() {
+    let mut scene = Scene::leading(&config("1 2 3", 5), &[1]);
+    scene.core.progress(1, 4 * TICK);
+    scene.core.tick(5 * TICK + 1, &mut scene.out);
+    assert_eq!(scene.core.all_links(), []);
+}
+
+/// The only follower loses its link after a transfer that has outlasted `initLimit`.
+#[test]
+fn a_candidate_counts_its_deadline_from_the_last_progress_of_a_sync() {
+    let voters = config("1 2 3", 5);
+    let mut scene = Scene::new(&voters, &voters);
+    scene.begin_sync(&[1], packet::FOLLOWERINFO, PROTOCOL_VERSION);
+    scene.core.progress(1, 2 * INIT_LIMIT);
+    scene.core.disconnected(1, &mut scene.out);
+    let gives_up_at = (2 * INIT_LIMIT..4 * INIT_LIMIT).find(|&now| {
+        scene.core.tick(now, &mut scene.out);
+        matches!(scene.out.last(), Some(LeaderOutput::StepDown { .. }))
+    });
+    assert_eq!(gives_up_at, Some(3 * INIT_LIMIT));
+}

@@ -1,10 +1,10 @@
-//! What a learner does with packets that its leader must not send. Its log ends at 1:5, and the
-//! leader has epoch 2.
+//! What a learner accepts in each phase. Its log ends at 1:5, and the leader has epoch 2.
 
 use super::*;
 use crate::wire::quorum::packet::{
     ACK, COMMIT, DIFF, INFORM, LEADERINFO, NEWLEADER, PING, PROPOSAL, SNAP, UPTODATE,
 };
+use crate::wire::txn::SetDataTxn;
 
 const LAST: i64 = 0x1_0000_0005;
 const START: i64 = 0x2_0000_0000;
@@ -136,4 +136,58 @@ fn a_learner_that_has_left_acknowledges_and_reports_nothing_more() {
     core.accepted_epoch_durable(&mut out);
     core.tick(60_000, &mut out);
     assert_eq!(out, []);
+}
+
+#[test]
+fn the_progress_of_a_transfer_counts_as_contact_only_until_the_learner_serves() {
+    for (phase, heard) in [(Phase::AwaitsSync, 400), (Phase::Serving, 0)] {
+        let mut core = learner_in(phase, false);
+        core.progress(400);
+        assert_eq!(core.heard(), heard, "{phase:?}");
+    }
+}
+
+#[test]
+fn the_tree_is_given_up_only_before_the_sync_has_begun() {
+    let mut waiting = learner_in(Phase::AwaitsSync, false);
+    assert!(waiting.give_up_tree() && waiting.tree_in_doubt());
+    assert_leaves(&mut waiting, bare(DIFF, LAST), "asked for SNAP");
+    for phase in [Phase::AcceptingEpoch, Phase::Syncing, Phase::Serving] {
+        let mut core = learner_in(phase, false);
+        assert!(!core.give_up_tree() && !core.tree_in_doubt(), "{phase:?}");
+    }
+}
+
+/// In copied data, a reconfiguration in the history names the servers of the original ensemble.
+#[test]
+fn a_reconfiguration_in_a_sync_is_pending_unless_something_has_replaced_it() {
+    for (what, config_version, zxid, is_pending) in [
+        ("a later one than the committed", LAST, LAST + 1, true),
+        ("an earlier one than the committed", LAST + 2, LAST + 1, false),
+        ("one before the server lines", 0, LAST + 1, false),
+        ("one of this leader", 0, START + 1, true),
+    ] {
+        let mut core = learner_in(Phase::Syncing, false);
+        core.settings.config_version = config_version;
+        let (path, data) = ("/zookeeper/config".into(), Some(b"text".as_slice().into()));
+        let reconfig = Txn::Reconfig(SetDataTxn { path, data, version: -1 });
+        let out = outputs(&mut core, with_txn(PROPOSAL, zxid, reconfig));
+        assert_eq!(out[0] == LearnerOutput::LastSeenConfig("text".into()), is_pending, "{what}");
+        assert!(matches!(out.last(), Some(LearnerOutput::Append { .. })), "{what}");
+    }
+}
+
+#[test]
+fn a_long_sync_leaves_a_bounded_number_of_allocations() {
+    let mut core = learner_in(Phase::Syncing, false);
+    let zxids = (1..=2 * SPARE_RECORDS as i64).map(|n| LAST + n);
+    let mut out = Vec::new();
+    zxids.clone().for_each(|zxid| core.packet(delete(PROPOSAL, zxid), 0, &mut out));
+    zxids.for_each(|zxid| core.packet(bare(COMMIT, zxid), 0, &mut out));
+    for output in out {
+        if let LearnerOutput::Commit(record, _) = output {
+            core.unbox(record);
+        }
+    }
+    assert_eq!(core.spare.len(), SPARE_RECORDS);
 }

@@ -1,4 +1,4 @@
-//! The limits that an observer master sets its observers. The Zab scripts have the packet flow.
+//! An observer master's limits, reports and rare events. The Zab scripts have the packet flow.
 
 use super::*;
 use crate::wire::epoch_start;
@@ -7,23 +7,30 @@ use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION};
 const INIT_LIMIT: i64 = 1_000;
 const SYNC_LIMIT: i64 = 500;
 
+/// A master in epoch 2, in which nothing is committed yet.
 fn master() -> ObserverMasterCore {
     let sync_limits = SyncLimits { snapshots: 1, diffs: 1 };
     let settings =
         ObserverMasterSettings { tick_ms: 100, init_limit: 10, sync_limit: 5, sync_limits };
     let config = QuorumConfig::parse("server.1=h:1:2", false).unwrap();
-    ObserverMasterCore::new(settings, 2, Arc::new(config), epoch_start(2) + 5, 0)
+    ObserverMasterCore::new(settings, 2, Arc::new(config), epoch_start(1) + 5, 0)
 }
 
-/// A Java observer connects at time 0, and its sync is queued.
-fn queue_sync(core: &mut ObserverMasterCore, link: LinkId) {
-    let (sid, out) = (link as i64, &mut Vec::new());
+/// A Java observer connects at time 0. Returns the answer to its ACKEPOCH.
+fn connect(core: &mut ObserverMasterCore, link: LinkId, zxid: i64) -> Vec<ObserverMasterOutput> {
+    let (sid, mut out) = (link as i64, Vec::new());
     let protocol_version = PROTOCOL_VERSION;
     let info = LearnerInfo { sid, protocol_version, config_version: 0, last_zxid: None };
     core.connected(link, 0);
-    core.packet(link, QuorumPacket::new(packet::OBSERVERINFO, 0, info.to_bytes()), 0, out);
-    core.packet(link, QuorumPacket::new(packet::ACKEPOCH, 0, [0; 4]), 0, out);
-    core.history_found(link, None, 0, out);
+    core.packet(link, QuorumPacket::new(packet::OBSERVERINFO, 0, info.to_bytes()), 0, &mut out);
+    out.clear();
+    core.packet(link, QuorumPacket::new(packet::ACKEPOCH, zxid, [0; 4]), 0, &mut out);
+    out
+}
+
+fn queue_sync(core: &mut ObserverMasterCore, link: LinkId) {
+    connect(core, link, 0);
+    core.history_found(link, None, 0, &mut Vec::new());
 }
 
 fn finish_sync(core: &mut ObserverMasterCore, link: LinkId) {
@@ -59,4 +66,43 @@ fn an_observer_beyond_the_limit_of_concurrent_syncs_is_dropped() {
     assert_eq!(core.all_links(), [4]);
     finish_sync(&mut core, 4);
     assert!(begins(&mut core, 6));
+}
+
+/// The start of an epoch is no transaction, so no commit would ever end a wait for it.
+#[test]
+fn an_observer_waits_only_for_transactions_that_this_master_lacks() {
+    let (mut core, peer) = (master(), epoch_start(2));
+    assert_eq!(connect(&mut core, 4, peer + 1), []);
+    assert_eq!(connect(&mut core, 5, peer), [ObserverMasterOutput::FindHistory { link: 5, peer }]);
+}
+
+#[test]
+fn a_late_result_of_a_log_search_starts_no_sync() {
+    let (mut core, mut out) = (master(), Vec::new());
+    connect(&mut core, 4, 0);
+    core.disconnected(4);
+    queue_sync(&mut core, 5);
+    [4, 5].into_iter().for_each(|link| core.history_found(link, None, 0, &mut out));
+    assert_eq!(out, []);
+}
+
+#[test]
+fn an_activation_is_passed_on_only_with_its_transaction() {
+    let mut core = master();
+    queue_sync(&mut core, 4);
+    core.committed(epoch_start(2) + 1, [].into(), true, &mut Vec::new());
+    let packets = [(); 2].map(|()| {
+        let mut out = Vec::new();
+        core.activated(Arc::clone(&core.config), 1, &mut out);
+        out.len()
+    });
+    assert_eq!(packets, [1, 0]);
+}
+
+#[test]
+fn reports_count_only_observers_that_have_finished_their_sync() {
+    let mut core = master();
+    [4, 5, 6].into_iter().for_each(|link| queue_sync(&mut core, link));
+    finish_sync(&mut core, 5);
+    assert_eq!((core.synced_count(), core.synced_observers()), (1, vec![5]));
 }

@@ -298,8 +298,8 @@ fn writes_served_alone_are_shared_only_through_the_own_reconfiguration() {
     assert_eq!(unshared_under(&sole), [true; 4], "an edit has replaced its reconfiguration");
 }
 
-/// The vote of a Java server for itself, which has no report.
-fn java_vote(sid: i64, peer_epoch: i64, zxid: i64) -> Notification {
+/// The vote of a server for itself. A Java server sends no report with it.
+fn own_vote(sid: i64, peer_epoch: i64, zxid: i64) -> Notification {
     let state = ServerState::Looking;
     Notification {
         state,
@@ -320,7 +320,7 @@ fn an_empty_java_voter_counts_only_if_no_data_is_expected_of_it() {
     {
         let mut first = has_served(1, &voters(served_with, 0));
         send(&member(2, Condition::Damaged), &mut first, ServerState::Looking, &three);
-        first.heard(3, &java_vote(3, epoch, zxid), None, &three);
+        first.heard(3, &own_vote(3, epoch, zxid), None, &three);
         let missing = first.missing_votes(9, &three);
         assert_eq!(missing.is_none(), counts, "{served_with} {epoch} {zxid}: {missing:?}");
     }
@@ -329,6 +329,54 @@ fn an_empty_java_voter_counts_only_if_no_data_is_expected_of_it() {
 #[test]
 fn empty_java_voters_let_an_ensemble_start_over() {
     let (three, mut first) = (voters(3, 0), member(1, Condition::Replaced));
-    [2, 3].into_iter().for_each(|sid| first.heard(sid, &java_vote(sid, 0, 0), None, &three));
+    [2, 3].into_iter().for_each(|sid| first.heard(sid, &own_vote(sid, 0, 0), None, &three));
     assert!(first.start_over_if_all_empty(0, &three));
+}
+
+/// The operator chooses by that zxid where to run `recover`, and the log may be set aside by then.
+#[test]
+fn a_damaged_member_keeps_reporting_the_zxid_of_its_first_damage() {
+    let mut damaged = member(1, Condition::Intact);
+    [9, 0].into_iter().for_each(|last_logged| damaged.mark_damaged(last_logged));
+    assert_eq!(damaged.report_for(2, 0, &voters(3, 0)).zxid, 9);
+}
+
+#[test]
+fn the_alert_recommends_recover_only_while_no_reachable_voter_is_a_survivor() {
+    let five = voters(5, 0);
+    for (condition, remedy) in [
+        (Condition::Intact, "run 'ironkeeper recover CONFIG'"),
+        (Condition::Survivor, "Do not recover a second server"),
+    ] {
+        let mut damaged = member(1, Condition::Damaged);
+        send(&member(2, condition), &mut damaged, ServerState::Looking, &five);
+        let alert = damaged.update_alert(damaged.missing_votes(0, &five), &five).unwrap();
+        assert!(alert.contains(remedy), "{alert}");
+    }
+}
+
+/// A restored disk, like a standalone server's, has transactions but has joined no epoch.
+#[test]
+fn a_joining_voter_elects_a_server_that_has_data_without_an_epoch() {
+    let seven = voters(7, 0);
+    for (zxid, abstention) in [(9, SUPPORTS_OTHERS), (0, ABSTAINS)] {
+        let mut joiner = joiner(&seven);
+        joiner.begin_review(ANSWER_MS);
+        send_zxid(zxid, &member(2, Condition::New), &mut joiner, ServerState::Looking, &seven);
+        assert_eq!(joiner.abstention(&seven), abstention);
+        let winner = Vote { leader: 2, zxid, round: 1, peer_epoch: 0 };
+        assert_eq!(joiner.accepts_winner(&winner, &seven), zxid > 0);
+    }
+}
+
+#[test]
+fn a_joining_voter_follows_even_an_empty_winner_once_the_loss_is_accepted() {
+    let seven = voters(7, 0);
+    let (mut joiner, winner) =
+        (joiner(&seven), Vote { leader: 2, zxid: 0, round: 1, peer_epoch: 0 });
+    assert!(!joiner.accepts_winner(&winner, &seven));
+    // The survivor's membership lacks the joiner, so it expects no data of it.
+    let survivor = member(2, Condition::LossAccepted).report_for(4, 0, &voters(3, 0));
+    joiner.heard(2, &own_vote(2, 0, 0), Some(survivor), &seven);
+    assert!(joiner.accepts_winner(&winner, &seven));
 }

@@ -336,3 +336,73 @@ fn initial_lines_stay_if_they_lack_this_server_or_the_files_have_the_stored_prop
         assert_eq!(choose(files, &served(&five, 1), &empty()), Ok(Choice::Configured));
     }
 }
+
+#[test]
+fn after_java_has_served_even_initial_lines_or_other_weights_need_a_quorum_too() {
+    let weighted = parse(&format!("{} group.1=1:2:3:4:5 weight.1=9", config("h", 5, 0)));
+    let three = config("h", 3, 0);
+    let mut state = MemberState { foreign_epoch: 2, ..recorded() };
+    state.history.add(&weighted);
+    for files in [initial(1, &three), files(&weighted)] {
+        let expected = StoredMembership { committed: None, pending: Some(config("h", 5, FIVE)) };
+        assert_eq!(choose(files, &state, &grown()), Ok(Choice::Stored(expected)));
+    }
+}
+
+#[test]
+fn a_removed_server_with_joiner_lines_keeps_its_vote_until_the_removal_is_committed() {
+    let (before, removal) = (config("h", 5, FOUR), config("h", 4, FIVE));
+    let lines = parse("server.1=h1:1:2 server.5=h5:1:2:observer");
+    let files = Configured { my_id: 5, ..files(&lines) };
+    assert_eq!(choose(files, &served(&removal, 1), &empty()), Ok(Choice::Configured));
+    let mut state = MemberState { proposed: removal.to_string(), ..served(&before, 1) };
+    let expected = StoredMembership { committed: Some(before), pending: Some(removal) };
+    assert_eq!(choose(files, &state, &empty()), Ok(Choice::Stored(expected)));
+    // A complete history shows that the lines are new. A joiner's lines override no membership.
+    state.history.add_start(5, &config("h", 5, 0));
+    assert_eq!(choose(files, &state, &empty()), Ok(Choice::Configured));
+}
+
+#[test]
+fn a_wildcard_in_the_own_line_is_no_other_host() {
+    let lines = parse("server.1=0.0.0.0:1:2 server.2=h2:1:2 server.3=h3:1:2");
+    let mut state = served(&config("h", 5, FIVE), 1);
+    state.history.add_start(1, &lines);
+    assert_eq!(find(&lines, &state, &grown()), [FIVE, 0]);
+}
+
+#[test]
+fn lines_without_this_server_tie_it_to_no_stored_membership() {
+    let lines = parse("server.2=copy2:1:2 server.3=copy3:1:2");
+    let mut state = served(&config("h", 4, FOUR), 1);
+    state.history.add_start(1, &lines);
+    assert_eq!(choose(files(&lines), &state, &grown()), Ok(Choice::Edited(FIVE)));
+    assert_eq!(after_repair(initial(1, &lines), &state), lines);
+}
+
+#[test]
+fn an_unreadable_stored_membership_leaves_the_lines_in_charge() {
+    let text = format!("server.1=?\nversion={FIVE:x}");
+    let state = MemberState { committed: text.clone(), proposed: text, ..recorded() };
+    let lines = config("h", 3, 0);
+    assert_eq!(after_repair(initial(1, &lines), &state), lines);
+    assert_eq!(outdated_below(1, &lines, &state, &empty()), 0);
+}
+
+#[test]
+fn only_an_ensemble_member_with_reconfiguration_has_a_dynamic_membership() {
+    let (quorum, proposed) = (config("h", 3, FOUR), config("h", 4, FIVE));
+    for (distributed, reconfig_enabled) in [(true, true), (true, false), (false, true)] {
+        let config = Config {
+            server_id: Some(2),
+            quorum: quorum.clone(),
+            last_seen_quorum: Some(proposed.clone()),
+            distributed,
+            reconfig_enabled,
+            ..Config::defaults()
+        };
+        let files = Configured::of(&config).map(|it| (it.my_id, it.committed, it.proposed));
+        let is_dynamic = distributed && reconfig_enabled;
+        assert_eq!(files, is_dynamic.then_some((2, &quorum, Some(&proposed))));
+    }
+}
