@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::wire::data_report;
-use crate::wire::heartbeat::{Heartbeat, HeartbeatReply};
+use crate::wire::heartbeat::{Heartbeat, HeartbeatReply, OvertakingReply};
 use crate::wire::peer_status::{PeerStatus, Phase};
+use crate::wire::session_report::SessionReport;
 use crate::wire::txn::CreateSessionTxn;
 
 /// A vote for the established leader 1, from a server that supports fast failover.
@@ -111,5 +112,28 @@ fn a_pause_of_a_leader_with_a_lease_extends_a_session_by_that_pause_only() {
     for (ms, has_expired) in [(4_000, false), (3_000, true)] {
         bench.wait(ms);
         assert_eq!(bench.has_logged(FIRST + 1), has_expired);
+    }
+}
+
+/// The leader would expire sessions whose activity is still queued on the link.
+#[test]
+fn a_reply_overtakes_a_lagging_link_only_with_all_unconfirmed_activity() {
+    for (reported, expected) in [(1, Some(vec![(SESSION, 10_000)])), (70_000, None)] {
+        let (mut bench, link) = fast_follower(as_observer_master);
+        bench.sync_observer(4);
+        let mut notification = serving_vote(1);
+        PeerStatus::default().attach_to(&mut notification);
+        bench.step(Event::Vote { from: 1, notification });
+        bench.wait(300);
+        assert_eq!(OvertakingReply::take_from(&mut bench.vote_to(1)), None);
+        let packets = SessionReport::Activity(vec![(SESSION, 10_000); reported]).to_packets();
+        bench.step(Event::Link { link: LEARNER, event: LinkEvent::Packets(packets) });
+        let echo = Some(bench.host.now.mono - 750);
+        bench.hear(
+            link,
+            Heartbeat { sent_at: 2, echo, allowance: 0, lease_age: Some(0) }.to_packet(),
+        );
+        let reply = OvertakingReply::take_from(&mut bench.last_vote());
+        assert_eq!(reply.map(|it| it.activity), expected);
     }
 }

@@ -1,6 +1,7 @@
 //! How an ensemble that a Java server has helped to establish gets its ID.
 
 use super::*;
+use crate::storage::state::ensemble_id::{Location, StoredEnsemble};
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
 
 /// The identities that a learner was sent since the last time.
@@ -62,4 +63,31 @@ fn the_checksum_of_the_voters_is_the_same_on_each_member_and_ignores_observers()
     let with_observer = format!("server.4=h4:1:2:observer\n{THREE}");
     assert_eq!(checksum(1, THREE), checksum(4, &with_observer));
     assert_ne!(checksum(1, THREE), checksum(1, &THREE.replace("h3", "h5")));
+}
+
+/// Its data may be a copy of another ensemble's.
+#[test]
+fn a_server_that_has_moved_reports_its_id_only_once_a_leader_has_announced_it() {
+    let ensemble = Ensemble { id: EnsembleId(7), epoch: EPOCH, is_committed: true, previous: None };
+    let prepare = |mut replica, _: &mut _| {
+        let elsewhere = StoredEnsemble { ensemble, location: Location::default() };
+        set_identity(&mut replica, Some(elsewhere), 2);
+        replica
+    };
+    let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+    let leader = Identity { ensemble: Some(ensemble), ..bench.identity_of(1) };
+    let link = bench.follow();
+    bench.sync(link);
+    for expected in [None, Some(ensemble.id)] {
+        bench.hear(link, leader.to_packet());
+        assert_eq!(bench.replica().ensemble_id(), expected);
+    }
+}
+
+/// A program that assembles a server from released items gives it no identity.
+#[test]
+fn a_leader_without_an_identity_syncs_a_learner_that_has_one() {
+    let mut bench = leader_of_three(|it, _| it);
+    connect(&mut bench, packet::FOLLOWERINFO, Identity { sid: 2, ..Identity::default() });
+    assert!(bench.has_sent(LEARNER, packet::NEWLEADER));
 }
