@@ -242,7 +242,7 @@ impl CommitStage {
             audit::answered(&self.auth, to, Some(&applied));
             answer(to, &record, &applied, io);
         }
-        let change = session_change(&record, applied.err, origin);
+        let change = session_change(&record, origin);
         drop(applied);
         record.txn.recycle();
         change
@@ -270,10 +270,10 @@ fn close_moved(conn: ConnId, io: &mut IoOutbox) {
     io.push(conn, ToIo::Close { conn, reason: CloseReason::SessionMoved });
 }
 
-fn session_change(record: &TxnRecord, err: i32, origin: Origin) -> Option<SessionChange> {
+fn session_change(record: &TxnRecord, origin: Origin) -> Option<SessionChange> {
     let session = record.header.client_id;
     match &record.txn {
-        Txn::CreateSession(txn) if err == 0 => {
+        Txn::CreateSession(txn) => {
             Some(SessionChange::Created { session, timeout_ms: txn.timeout, origin })
         }
         Txn::CloseSession(_) => {

@@ -66,10 +66,9 @@ impl CommittedLog {
     }
 
     fn drop_oldest(&mut self) {
-        if let Some(oldest) = self.txns.pop_front() {
-            self.bytes -= oldest.bytes.len() + ENTRY_BYTES;
-            buffer_pool::recycle_shared(oldest.bytes);
-        }
+        let oldest = self.txns.pop_front().expect("a ring at its limit is not empty");
+        self.bytes -= oldest.bytes.len() + ENTRY_BYTES;
+        buffer_pool::recycle_shared(oldest.bytes);
     }
 
     pub(crate) fn bytes(&self) -> usize {

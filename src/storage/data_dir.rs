@@ -220,10 +220,8 @@ impl DataDir<'_> {
         let mut state = MemberState::load(self.disk, self.layout).unwrap_or_default();
         let current = self.readable_epoch(epoch::CURRENT);
         // A start after the loss of the watermark saves an empty one, which proves nothing.
-        if let Ok(mark) = Watermark::load(self.disk, self.layout)
-            && mark.current_epoch > 0
-            && self.is_foreign_epoch(current, &mark).unwrap_or(false)
-        {
+        let mark = Watermark::load(self.disk, self.layout).unwrap_or_default();
+        if mark.current_epoch > 0 && self.is_foreign_epoch(current, &mark).unwrap_or(false) {
             state.foreign_epoch = current;
         }
         state

@@ -595,7 +595,7 @@ impl LogCursor {
 
     /// Is the record at hand wanted? It must continue what is known.
     fn accept(&mut self) -> Result<bool> {
-        let Some(file) = &self.current else { return Ok(false) };
+        let file = self.current.as_ref().expect("advance() found a record");
         let zxid = file.record().zxid;
         let last = self.last.replace(zxid);
         if let Some(last) = last.filter(|last| zxid <= *last) {

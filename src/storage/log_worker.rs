@@ -195,8 +195,7 @@ impl LogWorker {
     fn execute_alone(&mut self, command: LogCommand, out: &mut Vec<LogEvent>) -> Result<()> {
         let (disk, snap_dir) = (self.disk.clone(), self.layout.snap_dir());
         let token = match command {
-            // `submit` handles these.
-            LogCommand::Append { .. } | LogCommand::Flush(_) => return Ok(()),
+            LogCommand::Append { .. } | LogCommand::Flush(_) => unreachable!("batched by submit"),
             LogCommand::Roll => {
                 self.log.roll()?;
                 return Ok(());

@@ -42,10 +42,10 @@ pub fn parent(path: &str) -> &str {
     if path == "/" { "" } else { up_to_slash(path, path.len()) }
 }
 
-/// The ancestor that ends at the last slash in the first `within` bytes.
+/// The ancestor that ends at the last slash in the first `within` bytes. `path` is not the root.
 fn up_to_slash(path: &str, within: usize) -> &str {
     match path.as_bytes()[..within].iter().rposition(|byte| *byte == b'/') {
-        Some(0) if path.len() > 1 => "/",
+        Some(0) => "/",
         Some(slash) => &path[..slash],
         None => "",
     }

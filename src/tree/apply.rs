@@ -79,10 +79,7 @@ impl DataTree {
         txn: &'a Txn,
         triggers: OnTrigger<'_>,
     ) -> Applied<'a> {
-        let applied = match txn {
-            Txn::Multi(parts) => self.apply_multi(header, parts, triggers),
-            single => self.apply_one(header, single, triggers),
-        };
+        let applied = self.apply_one(header, txn, triggers);
         // Only now, not with the first part of a multi (ZOOKEEPER-3127): a snapshot must never
         // claim a transaction of which it has only half.
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -215,7 +212,7 @@ impl DataTree {
                 (None, Ok(None))
             }
             Txn::Error(err) => return error(*err),
-            Txn::Multi(_) => (None, Err(ErrorCode::MarshallingError)), // nested: cannot be read
+            Txn::Multi(parts) => return self.apply_multi(header, parts, triggers),
         };
         let (err, stat) = match outcome {
             Ok(stat) => (0, stat),
@@ -272,10 +269,9 @@ impl DataTree {
     /// Replay over a fuzzy snapshot that has the node already, perhaps with an ACL that the
     /// snapshot lacks, perhaps as another session's.
     fn find_created(&mut self, new: &NewNode<'_>) {
-        if let Some(id) = self.lookup(new.path) {
-            let aversion = self.slab.get(id).persisted().aversion;
-            self.set_acl_of(id, new.path, new.acl, aversion);
-        }
+        let id = self.lookup(new.path).expect("the index has just rejected this path as present");
+        let aversion = self.slab.get(id).persisted().aversion;
+        self.set_acl_of(id, new.path, new.acl, aversion);
     }
 
     /// A child was created: sets cversion (−1: one more than now) and pzxid, never back.

@@ -194,9 +194,9 @@ impl TreeBuilder {
             self.tree.acls.release(id);
         }
         let tree = &mut self.tree;
-        tree.ensure_boot_node("/zookeeper/quota");
+        let quotas = tree.ensure_boot_node("/zookeeper/quota");
         tree.ensure_config_node();
-        tree.load_quotas();
+        tree.load_quotas(quotas);
         tree.last_zxid = zxid;
         if tree.options.digest_enabled {
             tree.history.awaited = digest.filter(|d| d.zxid > 0 && d.zxid >= zxid);

@@ -58,8 +58,8 @@ impl Bulk {
     /// Whether the next node can be a child of the node with this path: the one added last, or one
     /// above it. Closes what is below that.
     pub fn goes_on_below(&mut self, tree: &mut DataTree, path: &str) -> bool {
-        while self.line.last().is_some_and(|last| last.path_len > path.len()) {
-            self.leave(&mut tree.slab);
+        while let Some(open) = self.line.pop_if(|last| last.path_len > path.len()) {
+            self.leave(&mut tree.slab, &open);
         }
         let last_len = self.line.last().map(|last| last.path_len);
         last_len == Some(path.len()) && self.path.as_bytes().starts_with(path.as_bytes())
@@ -69,17 +69,16 @@ impl Bulk {
     pub fn add(&mut self, tree: &mut DataTree, path: &str, mut node: Znode) -> NodeId {
         let DataTree { slab, options, .. } = tree;
         let id = NodeId((slab.places() + self.nodes.0.len()) as u32);
-        if let Some(parent) = self.line.last_mut() {
-            node.parent = parent.id;
-            if parent.children == 0 {
-                (parent.first, node.prev_sibling) = (id, id);
-            } else {
-                node.prev_sibling = parent.last;
-                self.nodes.get_mut(slab, parent.last).next_sibling = id;
-            }
-            parent.children += 1;
-            parent.last = id;
+        let parent = self.line.last_mut().expect("the root is open until the end");
+        node.parent = parent.id;
+        if parent.children == 0 {
+            (parent.first, node.prev_sibling) = (id, id);
+        } else {
+            node.prev_sibling = parent.last;
+            self.nodes.get_mut(slab, parent.last).next_sibling = id;
         }
+        parent.children += 1;
+        parent.last = id;
         self.line.push(Open::new(id, path.len()));
         self.path.clear();
         self.path.push_str(path);
@@ -92,8 +91,8 @@ impl Bulk {
     }
 
     /// No more children.
-    fn leave(&mut self, slab: &mut Slab) {
-        let Some(Open { id, children, first, last, .. }) = self.line.pop() else { return };
+    fn leave(&mut self, slab: &mut Slab, open: &Open) {
+        let Open { id, children, first, last, .. } = *open;
         if children > 0 {
             self.nodes.get_mut(slab, first).prev_sibling = last;
             let node = self.nodes.get_mut(slab, id);
@@ -104,8 +103,8 @@ impl Bulk {
     /// Puts everything into its place. Gives a node whose path another one had already.
     pub fn finish(mut self, tree: &mut DataTree) -> Option<NodeId> {
         let DataTree { slab, index, .. } = tree;
-        while !self.line.is_empty() {
-            self.leave(slab);
+        while let Some(open) = self.line.pop() {
+            self.leave(slab, &open);
         }
         if !self.nodes.0.is_empty() {
             slab.add_chunk(&mut self.nodes.0);

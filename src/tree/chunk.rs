@@ -85,7 +85,7 @@ impl Chunk {
 
     /// Frees the outdated versions, and returns their memory. No view should share this chunk.
     pub fn merge(&mut self) -> usize {
-        let Some(copies) = self.copies.take() else { return 0 };
+        let copies = self.copies.take().expect("only a chunk with copies is merged");
         let mut freed = size_of::<Copies>();
         let places = Arc::make_mut(&mut self.places);
         for (place, copy) in places.iter_mut().zip(Arc::unwrap_or_clone(copies)) {

@@ -201,7 +201,7 @@ impl DataTree {
         if let Some(id) = self.lookup(path) {
             return id;
         }
-        let Some((parent, name)) = split_path(path) else { return self.root };
+        let (parent, name) = split_path(path).expect("a built-in path below the root");
         let parent = self.ensure_boot_node(parent);
         let stat = StatPersisted::default();
         // It was just looked up.
@@ -748,15 +748,13 @@ impl DataTree {
         self.replace_data(id, path, Some(usage.to_string().as_bytes()), &self.node(id).persisted());
     }
 
-    /// Finds all limits in a loaded tree and counts usage anew.
-    pub(super) fn load_quotas(&mut self) {
-        let Some(top) = self.lookup(quota::QUOTA_ROOT) else { return };
+    /// Finds all limits in a loaded tree and counts usage anew. `top` is `/zookeeper/quota`.
+    pub(super) fn load_quotas(&mut self, top: NodeId) {
         let is_limit = |id: &NodeId| self.slab.get(*id).name() == quota::LIMITS;
         let limits: Vec<NodeId> = self.slab.subtree(top).filter(is_limit).collect();
         for id in limits {
             let path = self.slab.path_of(id);
-            let Some((parent, name)) = split_path(&path) else { continue };
-            if let Some(target) = quota::quota_target(parent, name, quota::LIMITS) {
+            if let Some(target) = quota::target_of(&path, quota::LIMITS) {
                 self.recount_quota(target);
                 self.quota_paths.insert(target);
             }

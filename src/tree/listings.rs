@@ -5,7 +5,7 @@
 //! records each change or removes the entry, and a tree that replaces this one has no entries. No
 //! version is compared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -59,9 +59,8 @@ impl Entry {
         }
         let previous = mem::take(&mut self.listing).get().cloned();
         let mut changes = self.changes.drain(..);
-        if let Some(previous) = previous
-            && let Some(listing) = changes.try_fold(Arc::unwrap_or_clone(previous), apply)
-        {
+        let updated = previous.and_then(|it| changes.try_fold(Arc::unwrap_or_clone(it), apply));
+        if let Some(listing) = updated {
             self.listing = Arc::new(Arc::new(listing).into());
         }
     }
@@ -181,6 +180,10 @@ impl Listings {
         Some(cache.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    fn live_cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache().expect("a frozen view is never changed")
+    }
+
     /// The listings of a view that will list `parent`. What it encodes serves this tree too, unless
     /// the children have changed meanwhile. Call [`Self::trim`] afterwards.
     pub(super) fn freeze(&self, parent: Option<NodeId>) -> Self {
@@ -217,30 +220,26 @@ impl Listings {
     }
 
     pub(super) fn record(&mut self, parent: NodeId, change: Change, name: &str) {
-        let Some(mut cache) = self.cache() else { return };
-        let Some(entry) = cache.entries.get_mut(&parent) else { return };
+        let cache = &mut *self.live_cache();
+        let btree_map::Entry::Occupied(mut slot) = cache.entries.entry(parent) else { return };
+        let entry = slot.get_mut();
         let mut encoded = Vec::new();
         encoded.put_str(name);
         entry.changes.push((change, encoded));
-        if !entry.can_update()
-            && let Some(entry) = cache.entries.remove(&parent)
-        {
-            cache.spare.keep(parent, entry);
+        if !entry.can_update() {
+            cache.spare.keep(parent, slot.remove());
         }
         cache.trim();
     }
 
     pub(super) fn invalidate(&mut self, parent: NodeId) {
-        if let Some(mut cache) = self.cache() {
-            cache.entries.remove(&parent);
-        }
+        self.live_cache().entries.remove(&parent);
     }
 
     pub(super) fn clear(&mut self) {
-        if let Some(mut cache) = self.cache() {
-            cache.entries.clear();
-            *cache.spare.lock() = None;
-        }
+        let mut cache = self.live_cache();
+        cache.entries.clear();
+        *cache.spare.lock() = None;
     }
 
     pub fn trim(&self) {
@@ -256,10 +255,9 @@ impl Listings {
     }
 
     pub fn set_limit(&self, bytes: usize) {
-        if let Some(mut cache) = self.cache() {
-            cache.max_bytes = bytes;
-            cache.trim();
-        }
+        let mut cache = self.live_cache();
+        cache.max_bytes = bytes;
+        cache.trim();
     }
 }
 

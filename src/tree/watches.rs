@@ -226,10 +226,8 @@ impl Table {
 
     fn taken(&mut self, path: &str, old: Modes, new: Modes) {
         self.count -= usize::from(new.0 == 0);
-        if old.has_any(Modes::RECURSIVE)
-            && !new.has_any(Modes::RECURSIVE)
-            && let Some(watchers) = self.recursive.get_mut(path)
-        {
+        if old.has_any(Modes::RECURSIVE) && !new.has_any(Modes::RECURSIVE) {
+            let watchers = self.recursive.get_mut(path).expect("each recursive watch is counted");
             *watchers -= 1;
             if *watchers == 0 {
                 self.recursive.remove(path);

@@ -152,10 +152,8 @@ impl Changes {
 
     /// Records how many bytes of memory the last change adds to the tree.
     pub(super) fn count_growth(&mut self, bytes: isize) {
-        if let Some(change) = self.queue.back_mut() {
-            change.growth += bytes;
-            self.growth += bytes;
-        }
+        self.queue.back_mut().expect("a change has just been queued").growth += bytes;
+        self.growth += bytes;
     }
 
     fn change(&self, serial: Serial) -> Option<&Change> {

@@ -39,15 +39,13 @@ impl Demand {
         let mut body = Reader::new(body);
         let (path, perm, new_acl) = match op {
             code::SET_ACL => (body.opt_str()?, perms::ADMIN, Some(body.record()?)),
-            code::CREATE | code::CREATE2 | code::DELETE | code::SET_DATA => {
-                match Op::read(op, &mut body)? {
-                    Op::Create(create) => (create.path, perms::CREATE, Some(create.acl.list())),
-                    Op::Delete { path, .. } => (path, perms::DELETE, None),
-                    Op::SetData { path, .. } => (path, perms::WRITE, None),
-                    Op::Check { .. } => return Ok(None),
-                }
-            }
-            _ => return Ok(None),
+            code::CREATE_CONTAINER | code::CREATE_TTL => return Ok(None),
+            _ => match Op::read(op, &mut body) {
+                Ok(Op::Create(create)) => (create.path, perms::CREATE, Some(create.acl.list())),
+                Ok(Op::Delete { path, .. }) => (path, perms::DELETE, None),
+                Ok(Op::SetData { path, .. }) => (path, perms::WRITE, None),
+                _ => return Ok(None),
+            },
         };
         let path = path.unwrap_or_default();
         let path = match perm {
