@@ -408,4 +408,26 @@ mod tests {
         fancy.extend(&plain[10..]);
         assert_eq!(gunzip(&fancy).unwrap(), b"abc");
     }
+
+    #[test]
+    fn one_write_may_exceed_the_buffers_even_when_compressed() {
+        let mut random = crate::base::random::Random(1);
+        let bytes: Vec<u8> = (0..2 * CHUNK).map(|_| random.below(256) as u8).collect();
+        let mut packed = Vec::new();
+        let mut writer = GzipWriter::new(&mut packed).unwrap();
+        // The last block, too, then needs several rounds.
+        writer.out.truncate(100);
+        writer.write_all(&bytes).and_then(|()| writer.finish()).unwrap();
+        assert!(gunzip(&packed).unwrap() == bytes);
+    }
+
+    #[test]
+    fn a_short_or_empty_read_is_not_the_end_of_a_gzip_stream() {
+        let (packed, mut out) = (gzip(b"abc"), Vec::new());
+        let (header, rest) = packed.split_at(GZIP_HEADER.len() + 1);
+        let mut reader = GzipReader::new(header.chain(rest)).unwrap();
+        assert_eq!(reader.read(&mut []).unwrap(), 0);
+        reader.read_to_end(&mut out).unwrap();
+        assert_eq!(out, b"abc");
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests what a start makes of a directory that another program has used, on an in-memory disk.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::*;
@@ -77,9 +78,25 @@ impl Member {
         log.commit().unwrap();
     }
 
+    fn state(&self) -> MemberState {
+        MemberState::load(&self.disk, &self.layout).unwrap()
+    }
+
+    fn save_snapshot(&self, tree: &DataTree) {
+        let dir = self.layout.snap_dir();
+        snap_store::save(&self.disk, &dir, &tree.freeze(), self.options.snapshot).unwrap();
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.layout.snap_dir().join(name)
+    }
+
+    fn remove(&self, name: &str) {
+        self.disk.remove(&self.path(name)).unwrap();
+    }
+
     fn remove_log(&self, epoch: i64) {
-        let name = layout::log_name(epoch_start(epoch) + 1);
-        self.disk.remove(&self.layout.log_dir().join(name)).unwrap();
+        self.remove(&layout::log_name(epoch_start(epoch) + 1));
     }
 }
 
@@ -426,5 +443,141 @@ fn a_disk_error_does_not_let_an_obsolete_restore_replace_what_java_has_written()
         member.disk.fail(operations, Fault::Io);
         assert!(member.dir().salvage().is_err(), "{operations}");
         assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001), "{operations}");
+    }
+}
+
+#[test]
+fn a_snapshot_that_may_not_be_read_stops_the_start_and_is_not_recorded_as_damage() {
+    let member = with_own_log();
+    member.disk.make_unreadable(&member.path("snapshot.0"));
+    assert!(matches!(member.dir().open_member(true), Err(StorageError::NoValidSnapshot { .. })));
+    assert_eq!(member.state().condition, Condition::Intact);
+}
+
+#[test]
+fn a_full_disk_does_not_stop_a_start_but_a_broken_one_does() {
+    for (fault, starts) in [(Fault::NoSpace, true), (Fault::Io, false)] {
+        let member = with_own_log();
+        let [before, after] = [(); 2].map(|()| (member.open(), member.disk.ops()).1);
+        // The last operation of a start saves the watermark.
+        member.disk.fail(after - before, fault);
+        assert_eq!(member.dir().open_member(true).is_ok(), starts, "{fault:?}");
+    }
+}
+
+#[test]
+fn a_member_on_a_standalone_servers_backup_skips_the_epochs_that_may_have_followed_it() {
+    for (zxid, floor) in [(0, 0), (5, 1 << 16)] {
+        let mut member = Member::new();
+        member.tree.set_last_zxid(zxid);
+        member.save_snapshot(&member.tree);
+        member.remove(epoch::ACCEPTED);
+        member.remove(epoch::CURRENT);
+        assert_eq!((member.open(), member.state().epoch_floor), ((Condition::New, zxid), floor));
+    }
+}
+
+#[test]
+fn a_later_epoch_in_one_file_alone_does_not_withdraw_damage() {
+    for name in [epoch::CURRENT, epoch::ACCEPTED] {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        MemberState::damaged().save(&member.disk, &member.layout).unwrap();
+        member.open();
+        epoch::write(&member.disk, &member.layout.snap_dir(), name, 9).unwrap();
+        assert!(MemberState::forbids_purge(&member.disk, &member.layout), "{name}");
+        assert_eq!(member.open(), (Condition::Damaged, -1), "{name}");
+    }
+}
+
+#[test]
+fn trusting_logs_withdraws_no_damage_of_a_member_that_has_served_or_has_a_snapshot() {
+    for has_served in [true, false] {
+        let mut member = Member::new();
+        member.run_java(1, 0);
+        let mut state = MemberState::damaged();
+        if has_served {
+            state.voters = [1, 2, 3].into();
+            member.remove("snapshot.0");
+        }
+        state.save(&member.disk, &member.layout).unwrap();
+        member.options.trust_empty = true;
+        assert_eq!(member.open(), (Condition::Damaged, -1), "{has_served}");
+    }
+}
+
+#[test]
+fn a_crash_during_a_recovery_never_hides_the_loss() {
+    for operations in 1.. {
+        let member = with_own_log();
+        member.remove_log(1);
+        member.disk.fail(operations, Fault::PowerCut);
+        if member.dir().accept_loss(true).is_ok() {
+            assert!(member.state().alert().unwrap().starts_with("Recovery order pending"));
+            break;
+        }
+        member.disk.crash(Unsynced::Kept);
+        let (condition, _) = member.open();
+        assert!(matches!(condition, Condition::Damaged | Condition::Survivor), "{operations}");
+    }
+}
+
+#[test]
+fn a_recovery_stops_at_a_gap_even_if_the_digests_after_it_match() {
+    let within_an_epoch: fn(&mut Member) = |member| {
+        member.run_java(1, 0);
+        member.tree.set_last_zxid(0x1_0000_0002);
+        member.log_as_java(0x1_0000_0003, 0);
+    };
+    let in_a_corrupt_snapshot: fn(&mut Member) = |member| {
+        (1..=2).for_each(|epoch| member.run_java(epoch, 0));
+        member.disk.poke(&member.path("snapshot.100000005"), 0, b"ZKSN");
+    };
+    let before_the_first_log: fn(&mut Member) = |member| {
+        member.run_java(2, 0);
+        member.remove("snapshot.0");
+    };
+    let without_a_gap: fn(&mut Member) = |member| {
+        (1..=2).for_each(|epoch| member.run_java(epoch, 0));
+        member.remove("snapshot.0");
+    };
+    for (prepare, kept) in [
+        (within_an_epoch, 0x1_0000_0001),
+        (in_a_corrupt_snapshot, 0x1_0000_0001),
+        (before_the_first_log, 0),
+        (without_a_gap, 0x2_0000_0001),
+    ] {
+        let mut member = Member::new();
+        prepare(&mut member);
+        assert_eq!(member.dir().salvage().unwrap().tree.last_zxid(), kept);
+    }
+}
+
+#[test]
+fn a_digest_mismatch_proves_nothing_about_the_logs_if_the_snapshot_is_ahead_of_them() {
+    let (mut member, mut ahead) = (Member::new(), Member::new());
+    ahead.create(0x1_0000_0009, 0);
+    ahead.tree.set_last_zxid(0);
+    member.save_snapshot(&ahead.tree);
+    member.run_java(1, 0);
+    assert_eq!(member.dir().load().unwrap().stats.flaw, Some(Flaw::Digest { zxid: 0x1_0000_0001 }));
+
+    let lost = last_log::LogId::of(RawTxn { zxid: 0x1_0000_0002, bytes: b"" });
+    last_log::record(&member.disk, &member.layout, lost, true, Mode::Member).unwrap();
+    assert_eq!(member.dir().salvage().unwrap().tree.last_zxid(), 0x1_0000_0001);
+}
+
+#[test]
+fn epoch_boundaries_count_unless_a_log_begins_in_an_epoch_that_the_watermark_does_not_know() {
+    for (zxid, newest_epoch, has_gap) in
+        [(0x1_0000_0004, 2, Some(true)), (0x3_0000_0001, 3, Some(true)), (0x2_0000_0001, 3, None)]
+    {
+        let (mut member, mut watermark) = (Member::new(), Watermark::default());
+        watermark.zxid = zxid;
+        watermark.add_boundary(0x1_0000_0004, 0x2_0000_0001);
+        watermark.save(&member.disk, &member.layout).unwrap();
+        member.run_java(newest_epoch, 0);
+        let loaded = member.dir().readable_watermark();
+        assert_eq!(loaded.has_gap(0x1_0000_0003, 0x2_0000_0001), has_gap, "{zxid:#x}");
     }
 }

@@ -655,6 +655,7 @@ impl fmt::Debug for dyn Disk {
 mod tests {
     use super::*;
     use crate::storage::mem_disk::{Fault, MemDisk};
+    use crate::storage::state_file::{self, Durability};
 
     #[test]
     fn a_full_disk_may_be_written_and_a_broken_one_not() {
@@ -786,6 +787,7 @@ mod tests {
         }
         let mut read = [0; 7];
         assert_eq!((file.read_at(1, &mut read).unwrap(), &read), (7, b"bXdefg\0"));
+        assert_eq!(file.data_from(1).unwrap(), Some(1));
     }
 
     #[test]
@@ -800,5 +802,68 @@ mod tests {
         let listed: Vec<_> = listed.unwrap().into_iter().map(|it| (it.name, it.modified)).collect();
         assert_eq!(listed, [("old".into(), -2_000)]);
         assert_eq!(created.unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+    }
+
+    /// Runs `test` in a new directory.
+    fn in_directory(name: &str, test: impl FnOnce(&Path)) {
+        let dir = std::env::temp_dir().join(format!("ironkeeper-{name}-{}", std::process::id()));
+        fs::create_dir(&dir).unwrap();
+        test(&dir);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_listing_omits_directories_but_no_file_that_cannot_be_examined() {
+        in_directory("listing", |dir| {
+            // By the time that `new/..` is created, it exists, as after a race with another server.
+            RealDisk.create_dir_all(&dir.join("new/../log.1")).unwrap();
+            assert_eq!(RealDisk.list(dir).unwrap(), []);
+            std::os::unix::fs::symlink(dir.join("loop"), dir.join("loop")).unwrap();
+            assert!(RealDisk.list(dir).is_err());
+        });
+    }
+
+    #[test]
+    fn an_update_does_not_change_the_target_of_a_symbolic_link() {
+        in_directory("linked", |dir| {
+            let [target, link] = ["target", "link"].map(|name| dir.join(name));
+            fs::write(&target, "1").unwrap();
+            std::os::unix::fs::symlink(&target, &link).unwrap();
+            state_file::write(&RealDisk, &link, b"2", Durability::Unsynced).unwrap();
+            assert_eq!([target, link].map(|path| fs::read_to_string(path).unwrap()), ["1", "2"]);
+        });
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_extended_needs_no_preallocation() {
+        in_directory("preallocation", |dir| {
+            fs::write(dir.join("log"), "").unwrap();
+            // For a read-only descriptor, `ftruncate` fails as on such a file system.
+            preallocate(&mut *RealDisk.open(&dir.join("log")).unwrap(), 100).unwrap();
+        });
+    }
+
+    #[test]
+    fn zeros_are_written_even_if_direct_writes_cannot_be_positioned() {
+        in_directory("zeros", |dir| {
+            let (path, (_reader, pipe)) = (dir.join("log"), io::pipe().unwrap());
+            let direct = std::os::fd::OwnedFd::from(pipe).into();
+            let mut file = DirectFile::new(create(&path, Existing::Refuse).unwrap(), direct);
+            for block in [0, BLOCK as u64] {
+                file.write_zeros(block, block + BLOCK as u64).unwrap();
+            }
+            assert_eq!(fs::read(&path).unwrap(), [0; 2 * BLOCK]);
+        });
+    }
+
+    #[test]
+    fn zeros_within_the_last_block_leave_its_content() {
+        in_directory("block", |dir| {
+            let path = dir.join("log");
+            let mut file = RealDisk.create_direct(&path, Existing::Refuse).unwrap();
+            file.write_at(0, b"one").unwrap();
+            file.write_zeros(3, 100).unwrap();
+            assert_eq!(fs::read(&path).unwrap()[..4], *b"one\0");
+        });
     }
 }

@@ -141,12 +141,13 @@ mod tests {
         const E2: i64 = 2 << 32;
         let ok = |accepted, current| Ok(Epochs { accepted, current });
         type Row<'a> = (&'a [(&'a str, &'a str)], i64, std::result::Result<Epochs, &'a str>);
-        let rows: [Row; 10] = [
+        let rows: [Row; 11] = [
             (&[], 0, ok(0, 0)),
             (&[], E2 | 5, ok(2, 2)),
             (&[], -1, ok(0, 0)),
             (&[(CURRENT, "2\n"), (ACCEPTED, "3")], E2 | 5, ok(3, 2)),
             (&[(CURRENT, "1"), (ACCEPTED, "2"), ("currentEpoch.tmp", "2")], E2, ok(2, 2)),
+            (&[(CURRENT, "0"), (ACCEPTED, "2"), ("currentEpoch.tmp", "1")], E2, ok(2, 0)),
             (&[(CURRENT, "1"), (ACCEPTED, "2")], E2 | 5, ok(2, 1)),
             (&[(CURRENT, "1"), (ACCEPTED, "1")], E2, Err("The current epoch, 1, is older")),
             (&[(CURRENT, "1")], E2, Err("The current epoch, 1, is older")),

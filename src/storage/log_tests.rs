@@ -5,6 +5,7 @@ use std::path::Path;
 use super::*;
 use crate::base::random::Random;
 use crate::storage::TxnLog;
+use crate::storage::disk::{Existing, RealDisk};
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::txnlog::{LogOptions, truncate};
 
@@ -563,4 +564,68 @@ fn a_log_that_shrinks_while_it_is_read_ends_at_its_last_whole_record() {
     assert!(file.advance().unwrap());
     assert_eq!(file.record().bytes, txn(1, CHUNK));
     assert!(!file.advance().unwrap());
+}
+
+#[test]
+fn a_record_without_its_end_marker_is_read_despite_long_padding() {
+    let mem = written(2, 40);
+    mem.poke(&path("log.1"), 16 + 2 * 53 - 1, &[0]);
+    mem.open_write(&path("log.1")).unwrap().set_len(3 * CHUNK as u64).unwrap();
+    assert_eq!(read_after(&mem, None).unwrap(), [1, 2]);
+}
+
+#[test]
+fn a_gap_inside_a_log_is_not_blamed_on_the_torn_log_before_it() {
+    let mem = written(2, 40);
+    mem.open_write(&path("log.1")).unwrap().set_len(16 + 53 + 20).unwrap();
+    let mut next = log(&mem, SMALL, 1);
+    next.append(2, &txn(2, 40));
+    next.append(3, &txn(4, 40));
+    next.commit().unwrap();
+    assert_eq!(read_after(&mem, None).unwrap(), [1, 2, 4]);
+}
+
+#[test]
+fn a_stale_bookmark_hides_no_transaction() {
+    let mem = written(3, 40);
+    let mut later = log(&mem, SMALL, 3);
+    (4..=6).for_each(|zxid| later.append(zxid, &txn(zxid, 40)));
+    later.commit().unwrap();
+    let next_after = |zxid, name, offset| {
+        let mut cursor = LogCursor::after(&mem, Path::new(DIR), Some(5))?;
+        cursor.skip_to_nearest(&mem, &[Bookmark { zxid, path: path(name), offset }]);
+        cursor.advance(&mem).map(|found| found.then(|| cursor.record().zxid))
+    };
+    for (what, zxid, name, offset) in [
+        ("in another log", 2, "log.1", 16 + 53),
+        ("in the padding", 5, "log.4", 4_000),
+        ("beyond the end", 5, "log.4", 1 << 20),
+    ] {
+        assert_eq!(next_after(zxid, name, offset).unwrap(), Some(6), "{what}");
+    }
+    mem.make_unreadable(&path("log.4"));
+    assert!(next_after(5, "log.4", 16 + 53).is_err());
+}
+
+#[test]
+fn a_log_that_grows_while_it_is_read_ends_where_it_did_when_it_was_opened() {
+    let path = std::env::temp_dir().join(format!("ironkeeper-growing-{}", std::process::id()));
+    let mut writer = RealDisk.create(&path, Existing::Replace).unwrap();
+    writer.write_at(0, &HEADER).unwrap();
+    writer.set_len(2 * BATCH_LIMIT).unwrap();
+    let mut file = LogFile::open(&RealDisk, &path).unwrap();
+    RealDisk.remove(&path).unwrap();
+    writer.write_at(3 * BATCH_LIMIT, b"later").unwrap();
+    assert!(!file.advance().unwrap());
+}
+
+#[test]
+fn truncate_changes_nothing_when_the_tail_cannot_be_read() {
+    let mem = written(3, CHUNK);
+    mem.make_bad_sector(&path("log.1"), 3 * CHUNK as u64);
+    let before = mem.ops();
+    let error = truncate(&mem, Path::new(DIR), 1).unwrap_err();
+    assert_eq!(mem.ops(), before);
+    let cause = std::error::Error::source(&error).unwrap().downcast_ref::<io::Error>();
+    assert_eq!(cause.unwrap().raw_os_error(), Some(libc::EIO));
 }

@@ -60,6 +60,10 @@ struct State {
     /// Files that belong to somebody else.
     read_only: BTreeSet<PathBuf>,
     unreadable: BTreeSet<PathBuf>,
+    /// Files and directories that are listed, but gone when they are opened.
+    vanishing: BTreeSet<PathBuf>,
+    /// A file, and an offset in it at which the medium fails.
+    bad_sector: Option<(usize, u64)>,
     /// Directories that a rename cannot enter or leave.
     mounts: BTreeSet<PathBuf>,
     /// Changing operations so far.
@@ -187,6 +191,19 @@ impl MemDisk {
         self.lock().unreadable.insert(path.into());
     }
 
+    /// Behaves as if another process deleted `path` just before each attempt to open it.
+    #[cfg(test)]
+    pub(crate) fn make_vanishing(&self, path: &Path) {
+        self.lock().vanishing.insert(path.into());
+    }
+
+    /// From now on, a read or a write-back of this byte fails with EIO.
+    #[cfg(test)]
+    pub(crate) fn make_bad_sector(&self, path: &Path, offset: u64) {
+        let mut state = self.lock();
+        state.bad_sector = state.live.get(path).map(|id| (*id, offset));
+    }
+
     /// Makes a directory a file system of its own.
     #[cfg(test)]
     pub(crate) fn mount(&self, dir: &Path) {
@@ -222,6 +239,7 @@ impl MemDisk {
     fn open_any(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let state = self.lock();
         state.check_power()?;
+        state.check_present(path)?;
         match state.live.get(path) {
             Some(_) if state.unreadable.contains(path) => {
                 Err(io::ErrorKind::PermissionDenied.into())
@@ -235,6 +253,15 @@ impl MemDisk {
 impl State {
     fn check_power(&self) -> io::Result<()> {
         if self.power_off { Err(io::Error::other("the power is off")) } else { Ok(()) }
+    }
+
+    fn check_present(&self, path: &Path) -> io::Result<()> {
+        if self.vanishing.contains(path) { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
+    }
+
+    fn check_sectors(&self, file: usize, offset: u64, len: u64) -> io::Result<()> {
+        let is_hit = |(id, at)| id == file && (offset..offset + len).contains(&at);
+        if self.bad_sector.is_some_and(is_hit) { Err(Fault::Io.error()) } else { Ok(()) }
     }
 
     /// Counts a changing operation; the error it is to fail with, if any.
@@ -492,6 +519,7 @@ impl Disk for MemDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.simple_op()?;
+        state.check_present(dir)?;
         state.syncs += 1;
         let changes = state.unsynced_names.remove(dir).unwrap_or_default();
         let removes = changes.iter().any(|change| matches!(change, NameChange::Remove(_)));
@@ -558,6 +586,7 @@ impl DiskFile for MemFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let state = self.state()?;
         state.check_power()?;
+        state.check_sectors(self.id, offset, buf.len() as u64)?;
         Ok(state.files[self.id].live.read(offset as usize, buf))
     }
 
@@ -569,8 +598,10 @@ impl DiskFile for MemFile {
         self.change(Change::SetLen(len))
     }
 
-    fn write_back(&mut self, _: u64, _: u64) -> io::Result<()> {
-        self.state()?.check_power()
+    fn write_back(&mut self, offset: u64, len: u64) -> io::Result<()> {
+        let state = self.state()?;
+        state.check_power()?;
+        state.check_sectors(self.id, offset, len)
     }
 
     fn sync_data(&mut self) -> io::Result<Duration> {

@@ -661,3 +661,14 @@ fn a_server_that_loses_power_again_and_again_keeps_what_it_has_acknowledged() {
     }
     assert_eq!(restarts, 30 * 12);
 }
+
+#[test]
+fn the_transactions_that_are_kept_are_limited_in_bytes() {
+    let (mem, data) = (written(1, &[]), "-".repeat(MAX_KEPT_BYTES / 2));
+    let (mut tree, mut worker) = (recovered(&mem).unwrap().tree, worker(&mem, 1));
+    for zxid in 2..=3 {
+        let append = LogCommand::Append { zxid, txn: create(&mut tree, zxid, &data) };
+        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+    }
+    assert!(recovered(&mem).unwrap().committed.iter().map(|(zxid, _)| *zxid).eq([3]));
+}

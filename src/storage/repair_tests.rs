@@ -12,7 +12,7 @@ use super::state::last_log::LogId;
 use super::state::watermark::Watermark;
 use super::verify::Defect;
 use super::*;
-use crate::tree::{DataTree, FrozenTree, TreeOptions};
+use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, Values};
 use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code, epoch_start};
 
 fn dirs() -> Layout {
@@ -501,4 +501,149 @@ fn a_write_outlasts_a_recursive_deletion_but_is_not_retried_forever() {
         });
         assert_eq!((written.is_ok(), mem.peek(&path("file")).is_some()), (succeeds, succeeds));
     }
+}
+
+#[test]
+fn a_log_survives_the_deletion_of_its_directory_only_if_a_repair_can_follow() {
+    let mut store = Store::new();
+    store.run(LogCommand::Roll).unwrap();
+    store.mem.make_vanishing(&dirs().log_dir());
+    store.run(append(9)).unwrap();
+
+    let (log, snapshot) = Default::default();
+    let mut unmonitored = LogWorker::new(store.mem.shared(), dirs(), log, snapshot, 9);
+    assert!(unmonitored.execute([append(10), LogCommand::Flush(1)], &mut Vec::new()).is_err());
+}
+
+#[test]
+fn a_log_can_be_truncated_to_the_start_of_an_epoch() {
+    let mut store = Store::new();
+    store.append([epoch_start(1) + 1]);
+    store.run(truncate(epoch_start(1))).unwrap();
+    assert_eq!(store.restart(Unsynced::Lost), 8);
+}
+
+#[test]
+fn a_snapshot_that_is_replaced_with_one_of_the_same_length_is_found_without_a_scrub() {
+    let store = Store::new();
+    let other = snap_store::save(&store.mem, &path(""), &tree(8), SnapshotOptions::default());
+    store.mem.rename(&other.unwrap().path, &path("snapshot.0")).unwrap();
+    let found = store.manifest.expected().unwrap().check(&store.mem);
+    assert_eq!(found, [(path("snapshot.0"), Defect::Replaced)]);
+}
+
+#[test]
+fn a_log_that_a_snapshot_has_overtaken_may_be_purged_while_it_is_written() {
+    let mut store = Store::new();
+    store.run(LogCommand::Roll).unwrap();
+    store.manifest.begin_snapshot();
+    let file = snap_store::save(&store.mem, &path(""), &tree(10), SnapshotOptions::default());
+    store.manifest.end_snapshot(&store.manifest.saved(&store.mem, &file.unwrap(), true));
+    store.append([9]);
+    store.inject("log.9", Defect::Missing);
+    assert_eq!(store.inspect(), None);
+    store.append([10]);
+    assert!(!store.manifest.take_repair_request());
+}
+
+#[test]
+fn a_truncated_watermark_is_found() {
+    let store = Store::new();
+    MemberState::default().save(&store.mem, &dirs()).unwrap();
+    Watermark::default().save(&store.mem, &dirs()).unwrap();
+    assert_eq!(manifest::check_member_files(&store.mem, &dirs()), []);
+    store.inject("highWatermark", Defect::Shortened);
+    let found = manifest::check_member_files(&store.mem, &dirs());
+    assert_eq!(found, [(path("highWatermark"), Defect::Corrupt)]);
+}
+
+#[test]
+fn a_repair_needs_no_last_log_and_quarantines_nothing_that_is_newer_than_its_snapshot() {
+    let store = Store::new();
+    let [file, _] = [4, 8].map(|zxid| {
+        snap_store::save(&store.mem, &path(""), &tree(zxid), SnapshotOptions::default()).unwrap()
+    });
+    store.inject("lastLog", Defect::Missing);
+    let defective = ["log.1", "log.5", "snapshot.8"].map(path);
+    quarantine::superseded_by(&store.mem, &dirs(), &file, &defective).unwrap();
+    assert_eq!(store.names("quarantined"), ["quarantined.20261219T124102.log.1"]);
+}
+
+#[test]
+fn a_log_of_another_user_does_not_stop_a_compaction() {
+    let store = Store::new();
+    store.mem.make_read_only(&path("log.5"));
+    compaction::compact(&store.mem, &dirs(), &tree(8), SnapshotOptions::default(), &mut 0).unwrap();
+    assert_eq!(store.names(""), ["lastLog.copy", "snapshot.8"]);
+}
+
+#[test]
+fn a_folder_without_data_is_not_listed_as_set_aside() {
+    let store = Store::new();
+    store.mem.create_dir_all(Path::new("/d/set-aside.20261219T124102")).unwrap();
+    assert!(set_aside::inventory(&store.mem, &dirs()).is_empty());
+}
+
+#[test]
+fn a_few_bytes_are_no_snapshot() {
+    let snappy = &compress::SNAPPY_MAGIC[..7];
+    for (name, bytes) in [("snapshot.1", &snapshot::TERMINATOR[..]), ("snapshot.1.snappy", snappy)]
+    {
+        let (mem, path) = (MemDisk::new(), path(name));
+        mem.poke(&path, 0, bytes);
+        let file = SnapshotFile { zxid: 1, path, size: bytes.len() as u64 };
+        assert!(!snap_store::looks_whole(&mem, &file).unwrap(), "{name}");
+    }
+}
+
+#[test]
+fn a_snapshot_that_is_deleted_during_a_start_is_not_corrupt() {
+    let store = Store::new();
+    snap_store::save(&store.mem, &path(""), &tree(0x20), SnapshotOptions::default()).unwrap();
+    store.mem.make_vanishing(&path("snapshot.20"));
+    assert_eq!(store.restart(Unsynced::Kept), 8);
+}
+
+#[test]
+fn a_snapshot_whose_end_marker_cannot_be_repaired_is_loaded() {
+    let store = Store::new();
+    let file = snap_store::save(&store.mem, &path(""), &tree(0x20), SnapshotOptions::default());
+    let SnapshotFile { path, size, .. } = file.unwrap();
+    store.mem.poke(&path, size as usize - 1, b"?");
+    store.mem.make_read_only(&path);
+    assert_eq!(store.restart(Unsynced::Kept), 0x20);
+}
+
+#[test]
+fn the_size_of_a_compressed_snapshot_does_not_bound_its_memory() {
+    let mut builder = TreeBuilder::new(TreeOptions::default());
+    builder.add_node("", Some(&[7; 50_000]), -1, &Default::default()).unwrap();
+    let (store, tree) = (Store::new(), builder.finish(8, None).unwrap().freeze());
+    let options = SnapshotOptions { compression: Compression::Gzip, ..SnapshotOptions::default() };
+    let file = snap_store::save(&store.mem, &path(""), &tree, options).unwrap();
+    let memory = snap_store::memory_above(&store.mem, &file.path, &Values::All, 40_000).unwrap();
+    assert!(memory > Some(50_000), "{memory:?}");
+}
+
+#[test]
+fn a_scrub_reports_its_progress_and_takes_a_bad_sector_for_corruption() {
+    let (store, mut paced) = (Store::new(), 0);
+    let LogCommand::Append { txn, .. } = append(1) else { panic!("not an append") };
+    verify::log(&store.mem, &path("log.1"), None, &mut |bytes| paced += bytes).unwrap();
+    assert_eq!(paced, 4 * txn.len());
+    store.mem.make_bad_sector(&path("log.1"), 30);
+    assert_eq!(store.inspect(), Some((path("log.1"), Defect::Corrupt)));
+}
+
+/// The kernel reports a failed write once, so the final sync would not.
+#[test]
+fn a_large_file_is_written_back_as_it_grows_and_an_error_in_that_fails_it() {
+    let (mem, path) = (MemDisk::new(), path("snapshot.1"));
+    mem.poke(&disk::tmp_name(&path), 0, b"");
+    mem.make_bad_sector(&disk::tmp_name(&path), 1 << 20);
+    let written = snap_store::write_whole(&mem, &path, |out| {
+        (0..20).try_for_each(|_| std::io::Write::write_all(out, &[7; 100_000]))
+    });
+    assert!(written.is_err());
+    assert_eq!(mem.files(), []);
 }

@@ -281,3 +281,17 @@ fn a_tree_whose_digest_was_disabled_is_written_without_one() {
     tree.disable_digest();
     assert_eq!(file_of(&tree, true), file_of(&sample(10, false), true));
 }
+
+#[test]
+fn a_signal_does_not_abort_a_read() {
+    struct InterruptedOnce(bool);
+    impl Read for InterruptedOnce {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            if std::mem::take(&mut self.0) { Err(io::ErrorKind::Interrupted.into()) } else { Ok(0) }
+        }
+    }
+    let tree = sample(10, true);
+    let file = file_of(&tree, true);
+    let input = file[..50].chain(InterruptedOnce(true)).chain(&file[50..]);
+    assert_same(&read_file(input, 0x42, TreeOptions::default()).unwrap(), &tree);
+}

@@ -6,9 +6,9 @@ use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
 use crate::storage::state::restore_target::Target;
 use crate::storage::{LogOptions, MemberState, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
-use crate::tree::{TreeOptions, Values};
+use crate::tree::{TreeBuilder, TreeOptions, Values, ZxidDigest};
 use crate::wire::txn::{CloseSessionTxn, CreateTxn, SetAclTxn, SetDataTxn};
-use crate::wire::{Acl, Txn, TxnDigest, TxnHeader, code, epoch_start};
+use crate::wire::{Acl, StatPersisted, Txn, TxnDigest, TxnHeader, code, epoch_start};
 
 const FIRST: i64 = 1 << 32;
 const SECOND: i64 = 2 << 32;
@@ -149,7 +149,13 @@ fn a_transaction_that_can_hide_a_gap_proves_nothing() {
     let set = |version| Txn::SetData(SetDataTxn { path: path(), data: None, version });
     let set_acl = |version| Txn::SetAcl(SetAclTxn { path: path(), acl: [].into(), version });
     let close = |paths| Txn::CloseSession(Some(CloseSessionTxn { paths: Some(paths) }));
+    let create_child = |parent_cversion| {
+        let (path, acl) = (format!("{}/child", path()), [].into());
+        Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion })
+    };
     for (txn, is_proof) in [
+        (create_child(1), true),
+        (create_child(7), false),
         (set(1), true),
         (set(2), false),
         (set_acl(1), true),
@@ -398,4 +404,141 @@ fn a_state_with_a_znode_from_a_later_zxid_is_not_exact_and_its_digest_proves_not
         assert_eq!(tree.digest_is_conclusive(), is_exact);
         assert_eq!(Replay::new(tree).verify().unwrap(), is_exact);
     }
+}
+
+#[test]
+fn the_version_of_the_configuration_does_not_make_a_state_inexact() {
+    let mut tree = DataTree::new(TreeOptions::default());
+    tree.init_config("", SECOND, 0, &mut |_| {});
+    assert!(tree.digest_is_conclusive());
+    assert!(Replay::new(tree).verify().unwrap());
+}
+
+/// A snapshot at zxid 1 with one znode, and with a wrong digest that was taken at `digest_zxid`.
+fn with_wrong_digest(path: &str, mzxid: i64, digest_zxid: i64) -> Replay {
+    let mut builder = TreeBuilder::new(TreeOptions::default());
+    builder.add_node("", None, -1, &StatPersisted::default()).unwrap();
+    builder.add_node(path, None, -1, &StatPersisted { mzxid, ..Default::default() }).unwrap();
+    let digest = ZxidDigest { zxid: digest_zxid, version: 2, digest: 7 };
+    Replay::new(builder.finish(1, Some(digest)).unwrap())
+}
+
+#[test]
+fn a_charset_explains_the_digest_of_a_snapshot_only_if_it_has_a_non_ascii_path() {
+    for (path, is_explained) in [("/é", true), ("/a", false)] {
+        let mut replay = with_wrong_digest(path, 1, 1);
+        assert_eq!(replay.has_unknown_charset(), is_explained);
+        assert_eq!(replay.verify().ok(), is_explained.then_some(true));
+    }
+}
+
+#[test]
+fn the_digest_of_a_fuzzy_snapshot_is_no_error_while_the_state_is_ahead_of_its_zxid() {
+    for (mzxid, is_exact) in [(9, Some(false)), (1, None)] {
+        let mut replay = with_wrong_digest("/a", mzxid, 2);
+        let header = TxnHeader { zxid: 2, op: code::ERROR, ..TxnHeader::default() };
+        let digest = Some(TxnDigest { version: 2, digest: replay.tree.digest() });
+        let bytes = &TxnRecord { header, txn: Txn::Error(-101), digest }.to_bytes();
+        assert!(replay.apply(RawTxn { zxid: 2, bytes }).unwrap());
+        assert_eq!(replay.verify().ok(), is_exact);
+    }
+}
+
+#[test]
+fn a_snapshot_with_later_writes_does_not_hide_the_next_exact_point() {
+    for has_later_digest in [true, false] {
+        let disk = disk();
+        let mut tree = tree_at(&disk, Some(FIRST + 4)).unwrap();
+        if !has_later_digest {
+            tree.set_last_zxid(FIRST + 2);
+        }
+        let mut frozen = tree.freeze();
+        frozen.set_last_zxid(FIRST + 2);
+        snap_store::save(&disk, &dirs().snap_dir(), &frozen, SnapshotOptions::default()).unwrap();
+        disk.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
+        let options = TreeOptions::default().keeping(&Values::All);
+        assert_eq!(history(&disk).nearest(&disk, FIRST + 1, options), [None, Some(FIRST + 4)]);
+    }
+}
+
+/// Records the boundary, and a later end than the logs have, which a recovery has to accept.
+fn record_boundary(disk: &MemDisk, last: i64, next: i64) {
+    let mut watermark = Watermark::default();
+    watermark.add_boundary(last, next);
+    watermark.zxid = SECOND + 3;
+    watermark.save(disk, &dirs()).unwrap();
+}
+
+fn with_data_dir<T>(disk: &MemDisk, run: impl FnOnce(DataDir<'_>) -> T) -> T {
+    let (layout, options) = (&dirs(), &RecoveryOptions::default());
+    run(DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 })
+}
+
+#[test]
+fn zxids_and_the_watermark_prove_a_gap() {
+    let disk = disk();
+    record_boundary(&disk, FIRST + 4, SECOND + 1);
+    for (last, next, is_adjacent) in [
+        (FIRST + 2, FIRST + 4, None),
+        (FIRST + 3, SECOND + 1, None),
+        (FIRST + 4, SECOND + 1, Some(true)),
+    ] {
+        assert_eq!(history(&disk).is_adjacent(last, next).ok(), is_adjacent, "{last:#x}");
+    }
+}
+
+#[test]
+fn an_epoch_boundary_skips_no_log_that_begins_after_it() {
+    let disk = disk();
+    record_boundary(&disk, FIRST + 2, SECOND + 1);
+    assert_eq!(created(&tree_at(&disk, None).unwrap()), 6);
+}
+
+#[test]
+fn a_recovery_without_digests_keeps_every_log_of_an_epoch() {
+    let (disk, layout) = (&disk(), &dirs());
+    disk.remove(&layout.snap_dir().join("snapshot.100000002")).unwrap();
+    record_boundary(disk, 0, FIRST + 1);
+    let mut options = RecoveryOptions::default();
+    options.tree.digest_enabled = false;
+    let dir = DataDir { disk, layout, options: &options, values: &Values::All, clock: &|| 0 };
+    assert_eq!(created(&dir.salvage().unwrap().tree), 6);
+}
+
+#[test]
+fn a_recovery_does_not_discard_a_log_that_it_may_not_read() {
+    let disk = disk();
+    disk.poke(&dirs().snap_dir().join("snapshot.100000002"), 60, b"rot");
+    disk.make_unreadable(&log_path(FIRST + 1));
+    assert!(matches!(with_data_dir(&disk, |it| it.salvage()), Err(StorageError::Io { .. })));
+}
+
+#[test]
+fn a_former_member_that_is_recovered_as_a_standalone_server_can_become_a_member_again() {
+    let disk = disk();
+    with_data_dir(&disk, |it| it.accept_loss(false)).unwrap();
+    let (recovered, epochs, _) = with_data_dir(&disk, |it| it.open_member(true)).unwrap();
+    assert_eq!((created(&recovered.tree), epochs.current), (6, 2 + (1 << 16)));
+}
+
+#[test]
+fn a_restore_is_not_resumed_on_a_member_that_has_resynced_since() {
+    let disk = disk();
+    let tree = tree_at(&disk, None).unwrap();
+    save(&disk, &tree);
+    history(&disk).logs().iter().for_each(|(_, path)| disk.remove(path).unwrap());
+    Target::of(&tree).save(&disk, &dirs()).unwrap();
+    for (state, is_resumed) in [(MemberState::damaged(), true), (MemberState::default(), false)] {
+        state.save(&disk, &dirs()).unwrap();
+        assert_eq!(with_data_dir(&disk, |it| it.interrupted_restore()).is_some(), is_resumed);
+    }
+}
+
+#[test]
+fn a_transaction_that_java_has_logged_twice_has_one_time() {
+    let disk = disk();
+    let options = LogOptions { preallocate: 0, ..LogOptions::default() };
+    let mut log = TxnLog::new(disk.shared(), dirs().log_dir(), options, SECOND + 1);
+    append(&mut log, &mut DataTree::new(TreeOptions::default()), SECOND + 2..SECOND + 3);
+    assert_eq!(locate(&disk, 55), [Some(SECOND + 1), Some(SECOND + 2), None]);
 }

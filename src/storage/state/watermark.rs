@@ -207,4 +207,14 @@ mod tests {
         assert_eq!(Watermark::first_valid(|| Ok(reads.next())).unwrap(), Some(new));
         assert_eq!(Watermark::first_valid(|| Ok(Some(torn.clone()))).unwrap(), None);
     }
+
+    #[test]
+    fn a_file_of_another_length_is_not_read_again() {
+        let mut reads = 0;
+        let mark = Watermark::first_valid(|| {
+            reads += 1;
+            Ok(Some(vec![0; 100]))
+        });
+        assert_eq!((mark.unwrap(), reads), (None, 1));
+    }
 }

@@ -9,7 +9,7 @@ use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::snap_store::SnapshotFile;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::{DataTree, Values};
-use crate::wire::{Record as _, Txn, TxnHeader, TxnRecord, code};
+use crate::wire::{Record as _, Txn, TxnDigest, TxnHeader, TxnRecord, code};
 
 struct Server {
     disk: MemDisk,
@@ -283,6 +283,12 @@ fn a_standalone_run_counts_only_if_a_client_may_have_written() {
     server.run().unwrap();
     assert!(has_served_alone(&server), "a part of the log is gone");
 
+    let server = Server::former_member();
+    (0..2).for_each(|_| _ = server.run().unwrap());
+    server.save(&server.open().unwrap()).unwrap();
+    server.remove("/logs/version-2/log.2");
+    assert!(has_served_alone(&server), "the log has a gap");
+
     let server = Server::after_one_run();
     assert!(has_served_alone(&server), "it has never been a member");
 }
@@ -503,4 +509,60 @@ fn a_clean_stop_before_the_first_write_records_no_log() {
     assert!(!exists(&server.disk, &server.layout));
     server.use_log_dir("/other");
     assert_eq!(server.run().unwrap(), 1);
+}
+
+#[test]
+fn a_clean_stop_excuses_missing_logs_only_while_its_snapshot_is_whole() {
+    let path = "/data/version-2/snapshot.1";
+    for is_torn in [false, true] {
+        let mut server = Server::new();
+        server.run_and_stop_in(&["/logs"]);
+        match is_torn {
+            true => server.disk.open_write(Path::new(path)).unwrap().set_len(100).unwrap(),
+            false => server.remove(path),
+        }
+        server.use_log_dir("/unmounted");
+        server.assert_refused("Missing transaction log");
+    }
+}
+
+#[test]
+fn logs_that_end_at_an_earlier_snapshot_are_permitted_only_with_its_digest() {
+    for offset in [0, 1] {
+        let mut server = Server::new();
+        let digest =
+            Some(TxnDigest { version: 2, digest: server.open().unwrap().digest() + offset });
+        let first = TxnRecord { digest, ..TxnRecord::from_bytes(&txn(1, 0)).unwrap() };
+        server.write_log_of(1..=1, |_| first.to_bytes());
+        server.supersede().unwrap();
+        server.run_and_stop_in(&["/unmounted"]);
+        server.remove("/data/version-2/lastLog.absent");
+        server.use_log_dir("/logs");
+        match offset {
+            0 => assert_eq!(server.open().unwrap().last_zxid(), 2),
+            _ => server.assert_refused("Missing transaction log"),
+        }
+    }
+}
+
+#[test]
+fn only_a_full_or_deleted_directory_excuses_a_failure_to_record_a_log() {
+    let log = LogId { zxid: 2, checksum: 0 };
+    let write = |it: &Server| record(&it.disk, &it.layout, log, true, Mode::Standalone);
+    write(&Server::new()).expect("there is no directory");
+    for (fault, is_excused) in [(Fault::NoSpace, true), (Fault::Io, false)] {
+        let server = Server::after_one_run();
+        server.disk.fail(1, fault);
+        assert_eq!(write(&server).is_ok(), is_excused, "{fault:?}");
+    }
+}
+
+#[test]
+fn a_record_that_belongs_to_another_user_is_replaced() {
+    let server = Server::after_one_run();
+    let path = record_path(&server.layout);
+    server.disk.make_read_only(&path);
+    server.run().unwrap();
+    assert_eq!(LogId::recorded_in(&server.disk, &server.layout.snap_dir()).unwrap().zxid, 2);
+    assert!(server.disk.open_write(&path).is_ok());
 }
