@@ -366,6 +366,7 @@ mod tests {
         for (txn, expected) in [
             (set_acl(1), false),
             (set_acl(2), true),
+            (set(CONFIG_NODE, 9), false),
             (set("/n1", 2), false),
             (set("/n1", 1), true),
             (set("/n1", 3), true),
@@ -401,5 +402,24 @@ mod tests {
             Descent::NothingLeft,
             "a drained queue"
         );
+    }
+
+    #[test]
+    fn the_last_committed_creation_must_not_be_missing() {
+        let (ours, mut theirs) = (tree([1, 2], 0), tree([1], 0));
+        theirs.set_last_zxid(epoch_start(1));
+        assert_eq!(ours.descent_given(&theirs, 1), Descent::Possible);
+        assert_eq!(ours.descent_given(&theirs, 2), Descent::Impossible);
+    }
+
+    #[test]
+    fn a_tree_at_the_start_of_an_epoch_may_lack_the_end_of_the_previous_one() {
+        let (mut ours, mut theirs) = (tree([1], 0), tree([1], 0));
+        ours.set_last_zxid(epoch_start(1));
+        apply(&mut theirs, 2, 0, &Txn::Delete("/n1".into()));
+        let (path, acl) = ("/n1".into(), Vec::new().into());
+        let txn = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 };
+        apply(&mut theirs, 3, 0, &Txn::Create(txn));
+        assert_eq!(ours.descent_given(&theirs, 1), Descent::NothingLeft);
     }
 }

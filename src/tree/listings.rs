@@ -360,4 +360,19 @@ mod tests {
         assert!([&second, &live].iter().all(|it| Arc::ptr_eq(&fill(it, 1, 30), &listing)));
         assert_eq!(fill(&outdated, 1, 30).len(), 10);
     }
+
+    #[test]
+    fn a_view_lists_another_znode_afresh() {
+        let live = Listings::new();
+        fill(&live, 1, 10);
+        assert_eq!(fill(&live.freeze(Some(NodeId(1))), 2, 20).len(), 20);
+    }
+
+    #[test]
+    fn a_listing_that_a_change_does_not_fit_is_encoded_again() {
+        let mut live = Listings::new();
+        live.get(NodeId(1), |_| encoded(&["a"]));
+        live.record(NodeId(1), Change::Deleted, "b");
+        assert_eq!(live.get(NodeId(1), |_| encoded(&[])), encoded(&[]));
+    }
 }

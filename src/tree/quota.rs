@@ -241,4 +241,12 @@ mod tests {
         assert_eq!(found.len(), 1);
         assert!(found[0].hard && found[0].what == "bytes");
     }
+
+    #[test]
+    fn a_limit_that_is_set_keeps_the_others() {
+        let mut limits = StatsTrack::parse(b"count=2,bytes=100");
+        limits.set("count", 3);
+        limits.set("byteHardLimit", 200);
+        assert_eq!(limits.to_string(), "count=3,bytes=100=;byteHardLimit=200");
+    }
 }

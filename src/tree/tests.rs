@@ -1,9 +1,10 @@
 //! Tests of the tree's crate-private operations. `tests/tree` has those of the public ones.
 
 use super::chunk::{CHUNK, Chunk};
-use super::{DIGEST_VERSION, DataTree, TreeOptions};
+use super::index::{SEGMENTS, hash_path};
+use super::{CONTAINER_OWNER, DIGEST_VERSION, DataTree, TreeBuilder, TreeOptions, ttl_owner};
 use crate::wire::txn::CreateTxn;
-use crate::wire::{Acl, Txn, TxnDigest, TxnHeader};
+use crate::wire::{Acl, StatPersisted, Txn, TxnDigest, TxnHeader};
 
 /// `owner` is 0 for a persistent znode.
 fn create(tree: &mut DataTree, path: &str, data: &[u8], owner: i64) {
@@ -77,4 +78,55 @@ fn ephemerals_are_counted_by_session() {
         create(&mut tree, path, b"", owner);
     }
     assert_eq!([5, 6, 7].map(|session| tree.ephemeral_count_of(session)), [2, 1, 0]);
+}
+
+/// Loads a snapshot in which all znodes but the root have this stat.
+fn loaded(paths: &[&str], stat: StatPersisted) -> DataTree {
+    let mut builder = TreeBuilder::new(TreeOptions::default());
+    builder.add_node("", None, -1, &StatPersisted::default()).unwrap();
+    paths.iter().for_each(|path| builder.add_node(path, None, -1, &stat).unwrap());
+    builder.finish(1, None).unwrap()
+}
+
+/// A tree of ten million znodes has several such pairs.
+#[test]
+fn znodes_with_the_same_name_and_index_slot_are_no_duplicates() {
+    let paths = ["/402874", "/402874/x", "/4382951", "/4382951/x"];
+    let slot = |path| hash_path(TreeOptions::default().seed, path) % ((SEGMENTS as u64) << 32);
+    assert_eq!(slot(paths[1]), slot(paths[3]), "the hash has changed: find another collision");
+    let tree = loaded(&paths, StatPersisted::default());
+    assert_eq!(paths.map(|path| tree.path_of(tree.lookup(path).unwrap())), paths);
+}
+
+#[test]
+fn a_loaded_tree_has_no_quota_for_the_servers_own_znodes() {
+    for (top, has_quota) in [("/a", true), ("/zookeeper", false)] {
+        let quota = format!("/zookeeper/quota{top}");
+        let limits = format!("{quota}/zookeeper_limits");
+        let tree = loaded(&["/zookeeper", "/zookeeper/quota", &quota, &limits], Default::default());
+        assert_eq!(tree.quota_prefix(top).is_some(), has_quota);
+    }
+}
+
+#[test]
+fn only_containers_and_ttl_znodes_with_a_limit_expire() {
+    let ttl = ttl_owner(5).unwrap();
+    for (what, ephemeral_owner, cversion, max_never_used, expires) in [
+        ("a persistent znode with the id of a deleted container", 0, 1, 5, false),
+        ("an unused container", CONTAINER_OWNER, 0, 5, true),
+        ("an unused container without a limit", CONTAINER_OWNER, 0, 0, false),
+        ("a TTL", ttl, 0, 0, true),
+        ("a TTL of 0", ttl - 5, 0, 5, false),
+    ] {
+        let tree =
+            loaded(&["/a"], StatPersisted { ephemeral_owner, cversion, ..Default::default() });
+        let expired = tree.expired_container(tree.lookup("/a").unwrap(), 100, max_never_used);
+        assert_eq!(expired.is_some(), expires, "{what}");
+    }
+}
+
+#[test]
+fn no_logged_digest_stands_for_a_tree_without_digests() {
+    let tree = DataTree::new(TreeOptions { digest_enabled: false, ..TreeOptions::default() });
+    assert!(!tree.trusts_logged_digest(1));
 }

@@ -884,4 +884,22 @@ mod tests {
         fire(&mut w, NodeDataChanged, "/a");
         assert_eq!([A, B].map(|watcher| w.count_of(watcher)), [2, 0]);
     }
+
+    #[test]
+    fn a_detached_watch_that_fires_leaves_the_new_watches_of_its_watcher() {
+        let mut w = watches(&[("/a", A, WatchKind::Data), ("/b", A, WatchKind::Data)]);
+        let mut detached = w.detach(A);
+        w.add("/new", A, WatchKind::Data);
+        for path in ["/a", "/b"] {
+            assert_fires(&mut w, NodeDataChanged, path, &[(1, NodeDataChanged, path)]);
+        }
+        assert!(w.remove_detached(&mut detached, usize::MAX));
+        assert_eq!((w.count(), w.count_of(A)), (1, 1));
+    }
+
+    #[test]
+    fn a_limit_below_the_cost_of_a_shared_path_removes_each_watcher_once() {
+        let w = watches(&[("/a", A, WatchKind::Data), ("/a", B, WatchKind::Data)]);
+        assert!(w.over_limit(0).into_iter().map(|(watcher, _)| watcher).eq([B, A]));
+    }
 }
