@@ -59,11 +59,7 @@ impl OperatorAction<'_> {
             arguments.iter().map(|(name, value)| format!("{name}:{value}")).collect();
         let pairs = pairs.join(",");
         let arguments = Some(pairs.as_str()).filter(|pairs| !pairs.is_empty());
-        let event = Event { user, ip, operation, arguments, ..Event::default() };
-        match succeeded {
-            true => (log::Level::Info, event.line("success")),
-            false => (log::Level::Error, event.line("failure")),
-        }
+        Event { user, ip, operation, arguments, ..Event::default() }.record(succeeded)
     }
 }
 
@@ -95,7 +91,25 @@ impl Audited {
 /// Logs a request that has been answered. `applied` is the result of its transaction, if it had
 /// one.
 pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>) {
-    let Some(Audited { session, body }) = &to.audited else { return };
+    if let Some(audited) = &to.audited {
+        records(
+            auth,
+            to,
+            audited,
+            applied,
+            |(level, line)| log::log!(target: TARGET, level, "{line}"),
+        );
+    }
+}
+
+/// Passes the level and the text of each line for a request to `emit`.
+pub(super) fn records(
+    auth: &AuthSchemes,
+    to: &ReplyTo,
+    Audited { session, body }: &Audited,
+    applied: Option<&Applied<'_>>,
+    mut emit: impl FnMut((log::Level, String)),
+) {
     // A malformed request has already been reported in the server log.
     let Ok(changes) = asked::changes(to.op, body) else { return };
     let names = to.caller.ids.iter().map(|id| auth.user_name(id));
@@ -111,7 +125,7 @@ pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>)
         if is_allowed && asked::is_dry_run(body) {
             return;
         }
-        return Event { operation: "multiOperation", ..base() }.log("failure");
+        return emit(Event { operation: "multiOperation", ..base() }.record(false));
     }
     for (n, change) in changes.iter().enumerate() {
         let Some(AuditedChange { operation, path, mode, acl }) = change else { continue };
@@ -122,11 +136,18 @@ pub fn answered(auth: &AuthSchemes, to: &ReplyTo, applied: Option<&Applied<'_>>)
         };
         let znode = part.and_then(|part| part.path).or(path.as_deref());
         let event = Event { operation, znode, mode: *mode, acl: acl.as_deref(), ..base() };
-        event.log(if done.is_some() { "success" } else { "failure" });
+        emit(event.record(done.is_some()));
     }
 }
 
 impl Event<'_> {
+    fn record(&self, succeeded: bool) -> (log::Level, String) {
+        match succeeded {
+            true => (log::Level::Info, self.line("success")),
+            false => (log::Level::Error, self.line("failure")),
+        }
+    }
+
     fn log(&self, result: &str) {
         let level = if result == "failure" { log::Level::Error } else { log::Level::Info };
         log::log!(target: TARGET, level, "{}", self.line(result));

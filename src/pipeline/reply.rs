@@ -295,4 +295,13 @@ mod tests {
         let event: WatcherEvent = r.record().unwrap();
         assert_eq!((event.kind, event.state, event.path.as_str()), (1, 3, "/a"));
     }
+
+    #[test]
+    fn a_moved_session_closes_the_connection_even_after_another_error_in_a_multi() {
+        let failed = |err: ErrorCode| Applied { err: err.code(), ..done(code::ERROR) };
+        let sub = vec![failed(ErrorCode::NoNode), failed(ErrorCode::SessionMoved)];
+        let applied = Applied { op: code::MULTI, sub, ..failed(ErrorCode::NoNode) };
+        let (to, mut out) = (Asked { xid: 5, op: code::MULTI, config: "" }, Vec::new());
+        assert_eq!((write(&mut out, &to, 99, &applied), out.len()), (Verdict::Close, 0));
+    }
 }

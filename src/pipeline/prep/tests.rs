@@ -782,6 +782,8 @@ fn reconfig_checks_in_java_s_order() {
         ("one voter", reconfig(None, None, Some("server.1=h:1:2;3")), -8),
         ("not synced", reconfig(Some(joiner), None, None), -13),
         ("its own address", reconfig(Some("server.3=10.0.0.3:2888:3889;5"), None, None), -13),
+        ("only a TLS port", reconfig(Some("server.4=10.0.0.4:1:2;;3"), None, None), -13),
+        ("localhost", reconfig(Some("4=localhost:1:2;3,5=localhost:1:2;3"), None, None), -13),
         ("loopback", reconfig(Some("server.4=127.0.0.1:2888:3888;5"), None, None), -13),
     ];
     for (what, request, want) in table {

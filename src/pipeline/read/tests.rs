@@ -8,7 +8,7 @@ use crate::wire::proto::{
     AclResponse, Children2Response, ChildrenResponse, ClientInfo, GetDataResponse, PathRequest,
     ReadRequest, ReplyHeader, WatchRequest, WatcherEvent,
 };
-use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
+use crate::wire::txn::{CreateTxn, SetDataTxn, Txn, TxnHeader};
 use crate::wire::{Acl, EventType, Stat};
 
 const BOB: &str = "digest";
@@ -272,4 +272,29 @@ fn a_multi_read_beyond_a_configured_limit_is_refused_as_a_whole() {
         assert_eq!(reply.record::<ReplyHeader>().unwrap().err, err);
         assert_eq!(reply.is_empty(), err != 0);
     }
+}
+
+fn multi_read_of(path: &str, times: usize) -> Vec<u8> {
+    let header = MultiHeader { op: code::GET_DATA, done: false, err: -1 };
+    let mut body = [header.to_bytes(), read_request(path, false)].concat().repeat(times);
+    MultiHeader { op: -1, done: true, err: -1 }.write(&mut body);
+    body
+}
+
+#[test]
+fn a_small_multi_read_cannot_demand_an_unbounded_reply() {
+    let (db, data) = (db(), Some(vec![7; MAX_MULTI_REPLY / 128].into()));
+    let txn = Txn::SetData(SetDataTxn { path: "/open".into(), data, version: 1 });
+    db.write().tree.apply(&TxnHeader::default(), &txn, &mut |_| {});
+    let (err, _) = ask(&db, &[], code::MULTI_READ, &multi_read_of("/open", 128));
+    assert_eq!(err, ErrorCode::MarshallingError.code());
+}
+
+#[test]
+fn a_reply_is_assumed_to_be_long_only_if_its_estimate_stops_early() {
+    let (db, auth) = (db(), AuthSchemes::new(&AuthConfig::default()).unwrap());
+    let view = ReadView { state: &db.read(), auth: &auth, count: &|_, _| () };
+    let size = |reads| view.reply_size(5, code::MULTI_READ, &multi_read_of("/open", reads), 1_000);
+    assert!((1..1_000).contains(&size(2)), "{}", size(2));
+    assert!(size(20) >= 1 << 20);
 }

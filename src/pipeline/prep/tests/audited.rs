@@ -1,6 +1,9 @@
 //! What the audit log learns from a request.
 
 use super::*;
+use crate::pipeline::ConnId;
+use crate::pipeline::audit::{self, Audited};
+use crate::pipeline::origin::ReplyTo;
 use crate::pipeline::prep::asked::{AuditedChange, changes, is_audited};
 use crate::wire::CreateMode;
 
@@ -35,4 +38,53 @@ fn each_write_is_audited_with_what_it_asks_for() {
         assert!(changes(op, &body[..2]).is_err(), "{op}");
     }
     assert!(![code::GET_DATA, code::MULTI_READ, code::CHECK].into_iter().any(is_audited));
+}
+
+/// Executes a request. Returns its audit lines from the operation on.
+fn audit_lines(w: &mut World, (op, body): (i32, Vec<u8>)) -> Vec<String> {
+    let audited = Audited::new(ME, op, &body).unwrap();
+    let Prepared { header, txn, .. } = w.prepare(ME, (op, body));
+    let applied = w.tree.apply(&header, &txn, &mut |_| {});
+    w.prep.applied(header.zxid);
+    let caller = Caller { ids: w.ids.as_slice().into() };
+    let to = ReplyTo { conn: ConnId(1), slot: 0, xid: 7, op, caller, audited: None };
+    let mut lines = Vec::new();
+    audit::records(&w.auth, &to, &audited, Some(&applied), |(level, line)| {
+        assert_eq!(level == log::Level::Error, line.ends_with("failure"), "{line}");
+        lines.push(line.split_once("operation=").unwrap().1.replace('\t', " "));
+    });
+    lines
+}
+
+#[test]
+fn each_change_has_a_line_and_a_failed_multi_has_one_unless_it_is_an_allowed_dry_run() {
+    let mut w = World::new();
+    furnished(&mut w);
+    let failed_multi = &["multiOperation result=failure"][..];
+    let created = "create znode=/open/0000000001 znode_type=persistent_sequential result=success";
+    for (request, expected) in [
+        (delete("/locked/kid", -1), &["delete znode=/locked/kid result=failure"][..]),
+        (multi(vec![check("/open", -1), create("/open/", 2)]), &[created]),
+        (multi(vec![set_data("/open", -1), check("/missing", -1)]), failed_multi),
+        (multi(vec![set_data("/open", -1), delete("", -1)]), failed_multi),
+        (multi(vec![set_data("/open", -1), check("", -1)]), &[]),
+        (multi(vec![set_data("/locked", -1), check("", -1)]), failed_multi),
+        ((code::MULTI, vec![0]), &[]),
+    ] {
+        assert_eq!(audit_lines(&mut w, request), expected);
+    }
+}
+
+#[test]
+fn each_kind_of_znode_is_audited_under_the_name_that_java_uses() {
+    let mut w = World::new();
+    for (request, kind) in [
+        (create("/a", 1), "ephemeral"),
+        (create_by(code::CREATE_CONTAINER, "/b", 4, Acl::open_unsafe()), "container"),
+        (create_ttl("/c", 5, 1), "persistent_with_ttl"),
+        (create_ttl("/d", 6, 1), "persistent_sequential_with_ttl"),
+    ] {
+        let lines = audit_lines(&mut w, request);
+        assert!(lines[0].contains(&format!(" znode_type={kind} ")), "{lines:?}");
+    }
 }

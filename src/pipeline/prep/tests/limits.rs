@@ -62,3 +62,46 @@ fn hierarchical_quorums_are_reconfigured_only_as_a_whole() {
         assert_eq!(prepared.err, err);
     }
 }
+
+#[test]
+fn the_eager_check_refuses_only_what_an_acl_forbids() {
+    use ErrorCode::{InvalidAcl, NoAuth};
+    let mut w = World::new();
+    furnished(&mut w);
+    for ((op, body), expected) in [
+        (create("/open/new", 0), Ok(())),
+        (create("/locked/new", 0), Err(NoAuth)),
+        (create_by(code::CREATE2, "/locked/new", 0, vec![]), Err(InvalidAcl)),
+        (delete("/locked/kid", -1), Err(NoAuth)),
+        (set_data("/locked", -1), Err(NoAuth)),
+        (set_acl("/locked", Acl::open_unsafe(), -1), Err(NoAuth)),
+        // This server's tree may be behind.
+        (set_data("/missing", -1), Ok(())),
+        // Java leaves these to the leader.
+        (check("/locked", -1), Ok(())),
+        (create_ttl("/locked/new", 5, 1), Ok(())),
+        (multi(vec![set_data("/locked", -1)]), Ok(())),
+    ] {
+        let checked = eager_acl_check(&w.tree, &w.auth, op, &body, &w.ids, &w.prep.options);
+        assert_eq!(checked, expected, "{op}");
+    }
+}
+
+#[test]
+fn a_container_that_has_got_a_child_is_not_deleted_by_the_server() {
+    let mut w = World::new();
+    w.must(ME, create_by(code::CREATE_CONTAINER, "/c", 4, Acl::open_unsafe()));
+    w.prepare(ME, create("/c/kid", 0));
+    let (op, body) = delete_container("/c");
+    let mut context = Context {
+        tree: &w.tree,
+        sessions: &mut w.sessions,
+        auth: &w.auth,
+        ensemble: None,
+        time: 0,
+        now: 0,
+        metrics: &w.metrics,
+    };
+    let outcome = w.prep.prepare(&PrepRequest::own(0, op, &body), &mut context);
+    assert!(matches!(outcome, Outcome::Txn(it) if it.err == ErrorCode::NotEmpty.code()));
+}
