@@ -2,17 +2,16 @@
 resemble those of applications."""
 
 import contextlib
-import fnmatch
 import itertools
 import random
 import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
 
 import cpus
 import wire
+from plan import Plan
 from raw_client import (
     Client,
     Request,
@@ -24,8 +23,8 @@ from raw_client import (
     set_data,
     watch,
 )
-from results import Rounds
-from servers import BINARY, Server, new_server
+from results import Rounds, Tables, comparison
+from servers import Server, running
 
 CPUS = 8
 CHILDREN = 10_000
@@ -156,9 +155,11 @@ def warm_up(server: Server, steps: Iterator[int], window: float) -> None:
     print("warm-up:", *(f"{each:.1f}" for each in costs), file=sys.stderr)
 
 
-def measure(rounds: Rounds, servers: dict[str, Server], name: str, window: float) -> None:
+def measure_load(plan: Plan, rounds: Rounds, servers: dict[str, Server], name: str) -> None:
+    window = plan.window(1.5)
+
     def account(figures: dict[str, float], kind: str) -> None:
-        figures[f"{name}: µs"] = cost(servers[kind], steps[kind], window)
+        figures[name] = cost(servers[kind], steps[kind], window)
 
     load, count = LOADS[name]
     steps = {}
@@ -170,20 +171,22 @@ def measure(rounds: Rounds, servers: dict[str, Server], name: str, window: float
             root = f"/application{next(ROOTS)}"
             clients[0].call(create(root))
             steps[kind] = load(server, root, clients)
-            warm_up(server, steps[kind], window)
+            if not plan.quick:
+                warm_up(server, steps[kind], window)
         rounds.each({kind: kind for kind in servers}, account)
 
 
-def run(rounds: Rounds, directory: Path, window: float, before: str, rows: list[str]) -> None:
-    servers = {
-        kind: new_server("java" if kind == "java" else "ours", directory) for kind in rounds.kinds
-    }
+def measure(plan: Plan) -> Rounds:
+    rounds, names, servers = plan.new_rounds(5), plan.select(LOADS), {}
     with contextlib.ExitStack() as stack:
-        for kind, server in servers.items():
-            server.binary = before if kind == "before" else BINARY
-            cpus.simulate(CPUS, server)
-            stack.callback(server.stop)
-            server.start()
-        for name in LOADS:
-            if any(fnmatch.fnmatch(name, pattern) for pattern in rows):
-                measure(rounds, servers, name, window)
+        for kind in plan.kinds:
+            (servers[kind],) = plan.new_servers(kind, 1)
+            cpus.simulate(CPUS, servers[kind])
+            stack.enter_context(running([servers[kind]]))
+        for name in names:
+            measure_load(plan, rounds, servers, name)
+    return rounds
+
+
+def tables(rounds: Rounds) -> Tables:
+    return {"applications": comparison(rounds, rounds.names)}

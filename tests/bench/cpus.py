@@ -2,17 +2,25 @@
 is simulated, so the servers start their threads for it, but run on the real cores."""
 
 import contextlib
+import json
 import subprocess
 import time
 from collections import Counter
 from pathlib import Path
 from statistics import median
 
-from results import TITLES, Rounds, print_header, shown
-from servers import REPO, Server
+from load_generator import start_bench, warm_up
+from loads import LOADS
+from plan import Plan
+from results import Figures, Rounds, Tables, markdown
+from servers import REPO, Server, running, wait_for
 
-COUNTS = [2, 8, 32, 128]
-LOADS = ["200 waiting clients write", "16 pipelining clients write"]
+# IronKeeper starts no further threads for more CPUs.
+COUNT = 8
+WRITERS = {
+    "200 waiting": LOADS["200 waiting clients write"],
+    "16 pipelining": LOADS["16 pipelining clients write"],
+}
 KEYS = 1_000
 ROLES = {"leader": -1, "follower": 0}
 
@@ -42,7 +50,7 @@ def last_zxid(server: Server) -> int:
     return next(int(line[6:], 16) for line in server.word("srvr", 10) if line.startswith("Zxid: "))
 
 
-def measure(figures: dict[str, float], servers: list[Server], load: str, seconds: float) -> None:
+def account(figures: Figures, servers: list[Server], load: str, seconds: float) -> None:
     """Divides the CPU time of the next seconds by their transactions. The leader comes last."""
     first = last_zxid(servers[-1])
     before = [nanoseconds_by_thread(server) for server in servers]
@@ -53,22 +61,44 @@ def measure(figures: dict[str, float], servers: list[Server], load: str, seconds
         raise RuntimeError(f"{load}: an election has interrupted the measurement")
     for role, index in ROLES.items():
         times = after[index] - before[index]
-        figures[f"{load}, {role}: thread"] = max(times.values()) / writes / 1000
+        figures[f"{load}, {role}: busiest thread"] = max(times.values()) / writes / 1000
         figures[f"{load}, {role}: process"] = times.total() / writes / 1000
 
 
-def print_table(by_count: dict[int, Rounds], kinds: list[str]) -> None:
-    others = kinds[:-1] if "ours" in kinds else []
-    print(
-        f"µs of CPU per write, medians; each cell is {' / '.join(map(TITLES.__getitem__, kinds))}\n"
-    )
-    ratios = [f"thread, ratio to {TITLES[kind]}" for kind in others]
-    print_header(["CPUs", "busiest thread", "process", *ratios])
-    for name in (f"{load}, {role}" for load in LOADS for role in ROLES):
-        for count, rounds in by_count.items():
-            cells = [
-                " / ".join(shown(median(rounds.values(kind, f"{name}: {of}"))) for kind in kinds)
-                for of in ("thread", "process")
-            ]
-            cells += [f"{median(rounds.ratios(kind, f'{name}: thread')):.2f}" for kind in others]
-            print(f"| {name} | {count} | {' | '.join(cells)} |")
+def under_load(figures: Figures, servers: list[Server], load: str, seconds: float) -> None:
+    filled = servers[-1].counter("zk_znode_count") + KEYS
+    with start_bench("mix", servers, *WRITERS[load].options(seconds / 2, 0), "-k", KEYS) as client:
+        wait_for("the keys", lambda: servers[-1].counter("zk_znode_count") > filled, every=0.1)
+        time.sleep(seconds / 10)
+        account(figures, servers, load, seconds / 3)
+        if json.loads(client.communicate()[0])["errors"]:
+            raise RuntimeError(f"{load}: requests have failed")
+
+
+def measure(plan: Plan, count: int) -> Rounds:
+    rounds, groups = plan.new_rounds(5), {}
+    with contextlib.ExitStack() as stack:
+        for kind in plan.kinds:
+            servers = plan.new_servers(kind, 3)
+            for server in servers:
+                simulate(count, server)
+            groups[kind] = stack.enter_context(running(servers))
+        for name, load in WRITERS.items():
+            for group in groups.values():
+                warm_up(plan, group, load, plan.window(3))
+            # The sample must lie within the load, so --quick does not shorten it.
+            rounds.each(groups, under_load, name, 4)
+    return rounds
+
+
+def tables(rounds: Rounds) -> Tables:
+    def ceiling(kind: str, load: str) -> str:
+        microseconds = median(rounds.values(kind, f"{load}, leader: busiest thread"))
+        return f"{float(f'{1e6 / microseconds:.2g}'):,.0f}"
+
+    columns = [f"{role}: {of}" for role in ROLES for of in ("busiest thread", "process")]
+    rows = []
+    for load in WRITERS:
+        cells = [rounds.pair(f"{load}, {column}") for column in columns]
+        rows.append([load, *cells, " / ".join(ceiling(kind, load) for kind in rounds.kinds)])
+    return {"many-cpus": markdown(["writers", *columns, "ceiling"], rows)}

@@ -20,6 +20,8 @@ from statistics import mean
 from harness import zk
 from harness.network import Network
 from matrix.cluster import Cluster, sample_timing
+from plan import Plan
+from results import Figures, Rounds, Tables, comparison
 
 # isort: split
 import wire
@@ -224,23 +226,27 @@ def idle_cpu(kind: str, seconds: float) -> list[float]:
     ]
 
 
-def measure(kind: str, rounds: int, idle_seconds: float) -> dict[str, list[float]]:
-    """The values of each row of the table."""
-    rows: dict[str, list[float]] = {}
-    dropped = []
-    for name, failure in FAILURES.items():
-        results = [outage(kind, failure) for _ in range(rounds)]
-        each = "; ".join(f"{ms:.0f} ms, {connections} dropped" for ms, connections in results)
-        print(f"{kind}, leader {name}: {each}", file=sys.stderr)
-        rows[f"leader {name}: write outage, ms"] = [ms for ms, _ in results]
-        dropped += [connections for _, connections in results]
-    rows["connections dropped on the followers, %"] = [100 * mean(dropped) / 2]
-    leader, *followers = idle_cpu(kind, idle_seconds)
-    rows["idle leader: CPU, % of a core"] = [leader]
-    rows["idle follower: CPU, % of a core"] = [mean(followers)]
-    return rows
+def fail_leader(figures: Figures, kind: str, name: str, dropped: dict[str, list[int]]) -> None:
+    milliseconds, connections = outage(kind, FAILURES[name])
+    print(f"{kind}: {milliseconds:.0f} ms, {connections} dropped", file=sys.stderr)
+    figures[f"leader {name}: write outage, ms"] = milliseconds
+    dropped[kind].append(connections)
 
 
-def check_prerequisites(kinds: list[str]) -> None:
-    if "etcd" in kinds and not shutil.which("etcd"):
+def measure(plan: Plan) -> Rounds:
+    if "etcd" in plan.kinds and not shutil.which("etcd"):
         sys.exit("etcd is not installed. Install Debian's etcd-server, or use --only java ours")
+    rounds = plan.new_rounds()
+    dropped: dict[str, list[int]] = {kind: [] for kind in plan.kinds}
+    for name in FAILURES:
+        rounds.each({kind: kind for kind in plan.kinds}, fail_leader, name, dropped)
+    for kind, (figures, *_) in rounds.figures.items():
+        figures["connections dropped on the followers, %"] = 100 * mean(dropped[kind]) / 2
+        leader, *followers = idle_cpu(kind, 1 if plan.quick else 10)
+        figures["idle leader: CPU, % of a core"] = leader
+        figures["idle follower: CPU, % of a core"] = mean(followers)
+    return rounds
+
+
+def tables(rounds: Rounds) -> Tables:
+    return {"leader-failures": comparison(rounds, rounds.names, with_ratios=False)}

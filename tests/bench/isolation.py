@@ -1,104 +1,181 @@
 """The scenario of `tests/bench/run --isolation`: the latency of four light clients while one other
-client repeats an expensive operation."""
+client repeats an expensive operation.
+
+`ironkeeper bench isolation` first finds that client's limit on each server. The light clients are
+then measured beside the same operation at one pace, because a faster server would get more load."""
 
 import contextlib
-import fnmatch
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
-import raw_client
 import wire
-from servers import Server
+from load_generator import bench, warm_up
+from loads import WARMUP
+from plan import Plan
+from raw_client import Client, close_sessions, create, multi, set_data
+from results import PACE, Figures, Rounds, Tables, markdown
+from servers import Server, running
 
-# A faster server otherwise also gets more load. Java does not reach this rate.
-PACED_LISTS_PER_SECOND = 25
-# The workloads of `ironkeeper bench isolation`, with their sizes at 200,000 children. This file
-# adds `paced-list`.
+# The pace, as a share of the slowest server's limit beside the light clients.
+SHARE_OF_LIMIT = 0.5
+# The operations have the sizes of those in src/bench/heavy.rs, which also creates WIDE.
+WIDE = "/bench/wide"
+PIPELINED_WRITES, LARGE_VALUE = 50, 900_000
+CREATES_PER_MULTI = 100
+# Separate znodes, because Java computes the digest of a parent's value for each new child.
+LARGE, PARENT = "/large", "/parent"
+EPHEMERAL_SEQUENTIAL = 3
+LATENCIES = ["read p99", "write p99", "max"]
+LIMITS = ["alone", "beside the light clients"]
+
+# Each step does the heavy client's work once.
+Steps = Iterator[None]
+
+
+def list_children(_: Server, client: Client, children: int) -> Steps:
+    while True:
+        client.call((wire.GET_CHILDREN, wire.string(WIDE) + wire.flag(False)))
+        yield
+
+
+def pipeline_large_writes(_: Server, client: Client, children: int) -> Steps:
+    request = set_data(LARGE, bytes(LARGE_VALUE))
+    while True:
+        for _request in range(PIPELINED_WRITES):
+            client.send(request)
+        for _reply in range(PIPELINED_WRITES):
+            client.receive()
+        yield
+
+
+def close_large_sessions(server: Server, _: Client, children: int) -> Steps:
+    request = multi(
+        [create(f"{PARENT}/ephemeral-", flags=EPHEMERAL_SEQUENTIAL)] * CREATES_PER_MULTI
+    )
+    while True:
+        owner = Client(server).connected()
+        for _first in range(0, children // 5, CREATES_PER_MULTI):
+            owner.call(request)
+        close_sessions([owner])
+        yield
+
+
+def restore_watches(_: Server, client: Client, children: int) -> Steps:
+    paths = [f"{WIDE}/node-{number:08}" for number in range(children // 8)]
+    body = wire.i64(2**63 - 1) + wire.strings(paths) + wire.i32(0) + wire.i32(0)
+    while True:
+        client.reconnect()
+        client.call((wire.SET_WATCHES, body))
+        yield
+
+
+class Workload(NamedTuple):
+    # With the sizes at 200,000 children.
+    title: str
+    steps: Callable[[Server, Client, int], Steps]
+    operations_per_step: int = 1
+
+
 WORKLOADS = {
-    "idle": "idle",
-    "spin": "sends nothing, but keeps all cores busy",
-    "list": "lists 200,000 children",
-    "paced-list": f"lists them {PACED_LISTS_PER_SECOND} times per second",
-    "pipelined-lists": "pipelines 50 such lists",
-    "count": "pipelines 50 `getAllChildrenNumber`",
-    "multi-read": "multiRead of 10,000 znodes",
-    "small-writes": "pipelines 500 writes of 100 bytes",
-    "large-writes": "pipelines 50 writes of 900 KB",
-    "ephemerals": "closes sessions with 40,000 ephemerals",
-    "set-watches": "reconnects with 25,000 watches",
-    "dump": "`dump` of 40,000 ephemerals",
-    "wchp": "`wchp` of 25,000 watches",
-    "watchers": "writes a znode with 2,000 watchers",
-    "expiry": "lets 5,000 sessions expire",
+    "list": Workload("lists 200,000 children", list_children),
+    "large-writes": Workload(
+        "pipelines 50 writes of 900 KB", pipeline_large_writes, PIPELINED_WRITES
+    ),
+    "ephemerals": Workload("closes sessions with 40,000 ephemerals", close_large_sessions),
+    "set-watches": Workload("reconnects with 25,000 watches", restore_watches),
 }
-# Those that run without --all.
-PUBLISHED = ["idle", "list", "large-writes", "ephemerals", "set-watches"]
-# The session timeout of the expiry workload, one tick, and a margin.
-EXPIRY_SECONDS = 7
-COLUMNS = ["read p99", "write p99", "max", "heavy ops/s", "% of alone"]
-
-Figures = dict[str, float]
 
 
-def select(patterns: list[str]) -> list[str]:
-    for pattern in patterns:
-        if not fnmatch.filter(WORKLOADS, pattern):
-            sys.exit(f"--rows: nothing matches {pattern!r}. Choose from: {', '.join(WORKLOADS)}")
-    return [name for name in WORKLOADS if any(fnmatch.fnmatch(name, each) for each in patterns)]
+def children_of(plan: Plan) -> int:
+    return 2_000 if plan.quick else 200_000
 
 
-def options(workload: str, seconds: float, children: int) -> list[object]:
-    duration = EXPIRY_SECONDS if workload == "expiry" else seconds
-    return ["--heavy", workload, "--children", children, "-c", 4, "-t", duration, "-w", 0.2]
+def beside(plan: Plan, servers: list[Server], heavy: str, seconds: float) -> dict[str, Any]:
+    options = ("--heavy", heavy, "--children", children_of(plan), "-c", 4, "-t", seconds, "-w", 0.2)
+    return bench("isolation", servers, *options)
 
 
-@contextlib.contextmanager
-def paced_lists(figures: Figures, server: Server) -> Iterator[None]:
-    """Lists the znode that the workload `list` creates, and records the rate that it reached."""
-    client, done = raw_client.Client(server).connected(), threading.Event()
+def limit(figures: Figures, servers: list[Server], name: str, plan: Plan) -> None:
+    got, title = beside(plan, servers, name, plan.seconds / 2), WORKLOADS[name].title
+    for column, key in zip(LIMITS, ("heavy_alone_per_s", "heavy_per_s"), strict=True):
+        figures[f"{title}, {column}: ops/s"] = got[key]
 
-    def repeat() -> float:
-        start, count = time.monotonic(), 0
-        while not done.wait(start + count / PACED_LISTS_PER_SECOND - time.monotonic()):
-            client.call((wire.GET_CHILDREN, wire.string("/bench/wide") + wire.flag(False)))
-            count += 1
-        return count / (time.monotonic() - start)
 
+def light_clients(figures: Figures, servers: list[Server], title: str, plan: Plan) -> None:
+    latencies = beside(plan, servers, "idle", plan.seconds)["latency_us"]
+    read, write = latencies["read"], latencies["set"]
+    values = read["p99"], write["p99"], max(read["max"], write["max"])
+    for column, microseconds in zip(LATENCIES, values, strict=True):
+        figures[f"{title}: {column}, ms"] = microseconds / 1000
+
+
+def repeat(steps: Steps, per_second: float, done: threading.Event) -> float:
+    """Returns the steps per second that it has reached."""
+    start, count = time.monotonic(), 0
+    while True:
+        next(steps)
+        count += 1
+        elapsed, allowed = time.monotonic() - start, count / per_second
+        if done.wait(allowed - elapsed):
+            return count / max(elapsed, allowed)
+
+
+def paced(figures: Figures, servers: list[Server], name: str, pace: float, plan: Plan) -> None:
+    title, new_steps, per_step = WORKLOADS[name]
+    client, done = Client(servers[0]).connected(), threading.Event()
+    steps = new_steps(servers[0], client, children_of(plan))
     with ThreadPoolExecutor() as pool:
-        rate = pool.submit(repeat)
+        reached = pool.submit(repeat, steps, pace / per_step, done)
         try:
-            yield
+            light_clients(figures, servers, title, plan)
         finally:
             done.set()
-    figures["paced-list: heavy ops/s"] = rate.result()
-    raw_client.close_sessions([client])
+    figures[f"{title}: {PACE}"] = per_step * reached.result()
+    close_sessions([client])
 
 
-def record(figures: Figures, workload: str, result: dict[str, Any]) -> None:
-    read, write = result["latency_us"]["read"], result["latency_us"]["set"]
-    values = [read["p99"] / 1000, write["p99"] / 1000, max(read["max"], write["max"]) / 1000]
-    if "heavy_per_s" in result and workload != "spin":
-        values += [result["heavy_per_s"], 100 * result["heavy_per_s"] / result["heavy_alone_per_s"]]
-    for column, value in zip(COLUMNS, values, strict=False):
-        figures[f"{workload}: {column}"] = value
+def measure(plan: Plan, count: int) -> Rounds:
+    rounds, names, groups = plan.new_rounds(), plan.select(WORKLOADS), {}
+    with contextlib.ExitStack() as stack:
+        for kind in plan.kinds:
+            servers = plan.new_servers(kind, count)
+            for server in servers:
+                # Java keeps its last 500 transactions in memory, also those of 900 KB.
+                server.heap_mb = 4000
+            # The heavy client connects to the first server, which is always the leader.
+            groups[kind] = stack.enter_context(running(servers))[::-1]
+            client = Client(servers[0]).connected()
+            client.call(multi([create(LARGE), create(PARENT)]))
+            close_sessions([client])
+            warm_up(plan, servers, WARMUP, plan.window(6))
+        rounds.each(groups, light_clients, "idle", plan)
+        for name in names:
+            # An unrecorded round creates the znodes, and warms up the code of this workload.
+            Rounds(plan.kinds, 1).each(groups, limit, name, plan)
+            rounds.each(groups, limit, name, plan)
+            figure = f"{WORKLOADS[name].title}, {LIMITS[1]}: ops/s"
+            slowest = min(median(rounds.values(kind, figure)) for kind in plan.kinds)
+            rounds.each(groups, paced, name, SHARE_OF_LIMIT * slowest, plan)
+    return rounds
 
 
-def print_table(rounds: dict[str, list[Figures]], show: Callable[[float], str]) -> None:
-    """Prints one row per workload. `rounds` has the figures of each round, by server title."""
-    print(f"medians, latencies in ms; each cell is {' / '.join(rounds)}\n")
-    print("| the other client | " + " | ".join(COLUMNS) + " |")
-    print("|---|" + "---:|" * len(COLUMNS))
-
-    def cell(name: str) -> str:
-        measured = (own for own in rounds.values() if name in own[0])
-        return " / ".join(show(median(figures[name] for figures in own)) for own in measured)
-
-    for workload, title in WORKLOADS.items():
-        cells = [cell(f"{workload}: {column}") for column in COLUMNS]
-        if any(cells):
-            print(f"| {title} | " + " | ".join(text or "–" for text in cells) + " |")
+def tables(rounds: Rounds) -> Tables:
+    titles = [workload.title for workload in WORKLOADS.values()]
+    columns = [PACE, *(f"{column}, ms" for column in LATENCIES)]
+    latencies = [
+        [title, *(rounds.pair(f"{title}: {column}") for column in columns)]
+        for title in ["idle", *titles]
+    ]
+    limits = []
+    for title in titles:
+        names = [f"{title}, {column}: ops/s" for column in LIMITS]
+        limits.append([title, *(it for n in names for it in (rounds.pair(n), rounds.ratio(n)))])
+    limit_columns = [it for column in LIMITS for it in (column, "multiple of Java")]
+    return {
+        "isolation": markdown(["the heavy client", *columns], latencies),
+        "heavy-client": markdown(["the heavy client", *limit_columns], limits),
+    }

@@ -1,24 +1,23 @@
-"""The scenarios of `tests/bench/run --large` and `--bursts`: what three servers take for work that
-grows with the data, and how long light clients wait meanwhile."""
+"""The scenario of `tests/bench/run --large`: what three servers take for work that grows with the
+data, and how long light clients wait meanwhile."""
 
-import argparse
 import contextlib
 import http.client
 import os
-import resource
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import wire
 from harness.admin_server import SUPER, digest
 from light_clients import connect, timed
-from results import Rounds, table
+from plan import Plan
+from results import Figures, Rounds, Tables, comparison, markdown, with_range
 from servers import Ensemble, Server, free_ports, wait_for
 
+ZNODES, QUICK_ZNODES = 5_000_000, 20_000
 # The children of each parent. One multi changes one parent's.
 CHILDREN = 200
 OUTSTANDING = 3
@@ -26,8 +25,6 @@ VALUE = bytes(100)
 # In a path, it stands for the number of the parent.
 NUMBER = "######"
 PATHS = [f"/d{NUMBER}/n{n:04}" for n in range(CHILDREN)]
-SESSION_MS = 10_000
-PING_REPLY_BYTES = 20
 SETTINGS = [
     "admin.enableServer=true",
     "admin.serverAddress=127.0.0.1",
@@ -35,8 +32,6 @@ SETTINGS = [
     "admin.rateLimiterIntervalInMS=0",
     f"DigestAuthenticationProvider.superDigest={digest('super:test')}",
 ]
-
-Figures = dict[str, float]
 
 
 class LargeEnsemble(Ensemble):
@@ -153,97 +148,45 @@ def delete_half(figures: Figures, ensemble: LargeEnsemble) -> None:
     figures["peak RSS, MB"] = max(server.rss_mb("VmHWM") for server in ensemble.servers)
 
 
-def expire_sessions(figures: Figures, ensemble: LargeEnsemble) -> None:
-    """Each session has an ephemeral znode, and all send their last request together."""
-    follower, _, leader = ensemble.leader_last()
-
-    def open_session(number: int) -> wire.Connection:
-        client = connect(follower, SESSION_MS)
-        if client.call(wire.CREATE, wire.create(f"/e{number}", flags=1)) != 0:
-            raise RuntimeError("cannot create an ephemeral znode")
-        return client
-
-    clients: list[wire.Connection] = []
-    with ThreadPoolExecutor(16) as pool:
-        for _ in range(4):
-            clients += pool.map(
-                open_session, range(len(clients), len(clients) + ensemble.parents // 2)
-            )
-            for client in clients:
-                client.send(wire.PING, xid=wire.PING_XID)
-
-    def ephemerals() -> int:
-        return leader.counter("zk_ephemerals_count")
-
-    if ephemerals() != len(clients):
-        raise RuntimeError("sessions have expired while others were being opened")
-    with timed(figures, f"{len(clients):,} sessions expire", ensemble.servers):
-        poll("the expiry", lambda: ephemerals() == 0, every=0.2)
-    for client in clients:
-        client.socket.close()
-
-
-def fire_watches(figures: Figures, ensemble: LargeEnsemble) -> None:
-    """Ten clients of a follower watch a tenth of the znodes each, and all are rewritten."""
-    follower = ensemble.followers()[0]
-    watchers = [connect(follower) for _ in range(10)]
-    body = wire.i64(1 << 62) + wire.strings(PATHS) + wire.i32(0) + wire.i32(0)
-    for parent in range(ensemble.parents):
-        own = body.replace(NUMBER.encode(), b"%06d" % parent)
-        watchers[parent % len(watchers)].call(wire.SET_WATCHES, own, wire.SET_WATCHES_XID)
-    count = ensemble.parents * CHILDREN
-
-    def read_events(watcher: wire.Connection) -> None:
-        left = count // len(watchers) * (32 + len(PATHS[0]))
-        pinged = time.monotonic()
-        while left > 0:
-            time.sleep(0.01)
-            # The step can outlast the session timeout.
-            if time.monotonic() > pinged + 5:
-                watcher.send(wire.PING, xid=wire.PING_XID)
-                pinged = time.monotonic()
-                left += PING_REPLY_BYTES
-            if not (received := watcher.socket.recv(min(left, 1 << 20))):
-                raise ConnectionError("a watcher was disconnected")
-            left -= len(received)
-        watcher.end()
-
-    name = f"{count:,} watches fire"
-    with timed(figures, name, ensemble.servers), ThreadPoolExecutor(len(watchers)) as pool:
-        reading = pool.map(read_events, watchers)
-        set_all(ensemble)
-        list(reading)
-
-
 Step = Callable[[Figures, LargeEnsemble], None]
-LARGE: list[Step] = [fill, rewrite, snapshot, backup, join_and_restart, delete_half]
-BURSTS: list[Step] = [fill, expire_sessions, fire_watches]
-# The other steps run once: they are long, or cannot be repeated.
-REPEATED = {join_and_restart, expire_sessions, fire_watches}
+STEPS: list[Step] = [fill, rewrite, snapshot, backup, join_and_restart, delete_half]
 
 
-def measure(figures: Figures, ensemble: LargeEnsemble, step: Step) -> None:
+def take_step(figures: Figures, ensemble: LargeEnsemble, step: Step) -> None:
     epoch = ensemble.epoch()
     step(figures, ensemble)
     ensemble.wait_until_idle()
     figures["elections"] = figures.pop("elections", 0) + ensemble.epoch() - epoch
 
 
-def run(rounds: Rounds, directory: Path, options: argparse.Namespace) -> None:
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    znodes = options.large or (20_000 if options.quick else 1_000_000)
+def measure(plan: Plan, znodes: int) -> Rounds:
+    rounds = plan.new_rounds()
     ensembles = {
-        kind: LargeEnsemble(kind, directory, znodes, options.before) for kind in rounds.kinds
+        kind: LargeEnsemble(kind, plan.directory, znodes, plan.before) for kind in plan.kinds
     }
     with contextlib.ExitStack() as stack:
         for ensemble in ensembles.values():
             stack.callback(ensemble.stop)
             ensemble.start()
-        for step in BURSTS if options.bursts else LARGE:
-            if step in REPEATED:
-                rounds.each(ensembles, measure, step)
+        for step in STEPS:
+            # The other steps run once: they are long, or cannot be repeated.
+            if step is join_and_restart:
+                rounds.each(ensembles, take_step, step)
             else:
                 for kind, ensemble in ensembles.items():
-                    measure(rounds.figures[kind][0], ensemble, step)
-    table(rounds)
+                    take_step(rounds.figures[kind][0], ensemble, step)
+    for first, *later in rounds.figures.values():
+        first["elections"] += sum(figures.pop("elections") for figures in later)
+    return rounds
+
+
+def tables(rounds: Rounds) -> Tables:
+    columns = ["longest wait, ms", "without disk stalls, ms"]
+    rows = []
+    for step in (name.removesuffix(", s") for name in rounds.names if name.endswith(", s")):
+        seconds = " / ".join(with_range(rounds.values(kind, f"{step}, s")) for kind in rounds.kinds)
+        rows.append([step, seconds, *(rounds.pair(f"{step}: {column}") for column in columns)])
+    return {
+        "large-tree": markdown(["step", "duration, s", *columns], rows),
+        "large-tree-totals": comparison(rounds, ["peak RSS, MB", "elections"], with_ratios=False),
+    }

@@ -26,11 +26,11 @@ REQUESTS = [
 Interval = tuple[float, float]
 
 
-def connect(server: Server, session_ms: int = 40_000) -> wire.Connection:
+def connect(server: Server) -> wire.Connection:
     client = wire.Connection(f"127.0.0.1:{server.port}", "client", deque(maxlen=0))
     client.socket.settimeout(300)
     client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if not client.connect(session_ms):
+    if not client.connect(40_000):
         raise ConnectionError(f"the server on port {server.port} is not serving")
     return client
 

@@ -41,16 +41,28 @@ class Client:
     """Asks for a session at once. Call `connected` before the first request."""
 
     def __init__(self, server: Server) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", server.port))
+        self.server, self.xid = server, 0
+        # The session's ID and its password, encoded as in a connect request and its reply.
+        self.credentials = wire.i64(0) + wire.buffer(bytes(16))
+        self.connect()
+
+    def connect(self) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", self.server.port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
-        self.xid = 0
-        request = struct.pack(">iqiq", 0, 0, SESSION_MS, 0) + wire.buffer(bytes(16)) + b"\0"
+        request = struct.pack(">iqi", 0, 0, SESSION_MS) + self.credentials + b"\0"
         self.socket.sendall(wire.buffer(request))
 
     def connected(self) -> "Client":
-        self.input.read(struct.unpack(">i", self.input.read(4))[0])
+        reply = self.input.read(struct.unpack(">i", self.input.read(4))[0])
+        self.credentials = reply[8 : 8 + len(self.credentials)]
         return self
+
+    def reconnect(self) -> None:
+        """Resumes the session on a new connection."""
+        with self.socket, self.input:
+            self.connect()
+            self.connected()
 
     def send(self, request: Request) -> None:
         operation, body = request

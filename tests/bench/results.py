@@ -1,9 +1,11 @@
-"""Collects figures in alternating rounds, and prints them as Markdown tables."""
+"""Collects figures in alternating rounds, formats them as Markdown tables, and finds those in which
+Java leads."""
 
+import operator
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 TITLES = {
     "java": "Java 3.9.5",
@@ -13,20 +15,33 @@ TITLES = {
     "ours": "IronKeeper",
     "floor": "floor",
 }
+# More is better in a figure whose name ends with RATE, and less in all others. One that ends with
+# PACE is set by the benchmark.
+RATE, PACE = "ops/s", "pace, 1/s"
+NO_FIGURE = "–"
+
+Figures = dict[str, float]
+# Markdown, by the name of its markers in a page.
+Tables = dict[str, str]
+
+
+class Report(NamedTuple):
+    tables: Tables
+    java_leads: list[str]
 
 
 class Rounds:
     """Measures each kind of server in turn, and collects the figures of each round."""
 
     def __init__(self, kinds: list[str], count: int) -> None:
-        self.figures: dict[str, list[dict[str, float]]] = {
+        self.figures: dict[str, list[Figures]] = {
             kind: [{} for _ in range(count)] for kind in kinds
         }
         self.kinds, self.count = kinds, count
 
     def each(self, targets: dict[str, Any], measure: Callable[..., None], *arguments: Any) -> None:
         """Calls measure(figures, target, *arguments). The kinds take turns to go first."""
-        print(measure.__name__, file=sys.stderr)
+        print(measure.__name__, *(it for it in arguments if isinstance(it, str)), file=sys.stderr)
         for number in range(self.count):
             for kind in self.kinds[:: -1 if number % 2 else 1]:
                 if kind in targets:
@@ -36,6 +51,10 @@ class Rounds:
     def real_kinds(self) -> list[str]:
         return [kind for kind in self.kinds if kind != "floor"]
 
+    @property
+    def names(self) -> list[str]:
+        return list(self.figures["ours" if "ours" in self.kinds else self.kinds[0]][0])
+
     def values(self, kind: str, name: str) -> list[float]:
         return [figures[name] for figures in self.figures.get(kind, []) if name in figures]
 
@@ -44,28 +63,56 @@ class Rounds:
         pairs = zip(self.values("ours", name), self.values(other, name), strict=False)
         return [ours / theirs for ours, theirs in pairs if theirs]
 
+    def median(self, kind: str, name: str) -> str:
+        values = self.values(kind, name)
+        return shown(median(values)) if values else NO_FIGURE
 
-def print_header(titles: list[str]) -> None:
-    print("| | " + " | ".join(titles) + " |")
-    print("|---|" + "---:|" * len(titles))
+    def pair(self, name: str) -> str:
+        """The cell with the medians of Java and IronKeeper."""
+        cells = [self.median(kind, name) for kind in ("java", "ours")]
+        return " / ".join(cells) if name in self.names else NO_FIGURE
+
+    def ratio(self, name: str) -> str:
+        return with_range(self.ratios("java", name))
 
 
-def table(rounds: Rounds) -> None:
-    kinds = [kind for kind in rounds.kinds if rounds.figures[kind][0]]
-    if not kinds:
-        return
-    others = kinds[:-1] if kinds[-1] == "ours" else []
-    print(f"median (min–max) of {rounds.count} rounds\n")
-    print_header([TITLES[kind] for kind in kinds] + [f"ratio to {TITLES[kind]}" for kind in others])
-    for name in rounds.figures["ours" if "ours" in kinds else kinds[0]][0]:
+def markdown(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    def line(cells: Sequence[str]) -> str:
+        return "|" + "".join(f" {cell} |" if cell else " |" for cell in cells) + "\n"
+
+    return line(titles) + "|---|" + "---:|" * (len(titles) - 1) + "\n" + "".join(map(line, rows))
+
+
+def comparison(rounds: Rounds, names: list[str], with_ratios: bool = True) -> str:
+    """A row for each figure, with the median and the range of each kind."""
+    kinds = [kind for kind in rounds.kinds if any(rounds.values(kind, name) for name in names)]
+    others = [kind for kind in kinds if kind != "ours"] if with_ratios and "ours" in kinds else []
+    rows = []
+    for name in names:
         columns = [rounds.values(kind, name) for kind in kinds]
         columns += [rounds.ratios(kind, name) for kind in others]
-        print(f"| {name} | " + " | ".join(map(with_range, columns)) + " |")
+        rows.append([name, *map(with_range, columns)])
+    ratios = [f"ratio to {TITLES[kind]}" if len(others) > 1 else "ratio" for kind in others]
+    return markdown(["", *(TITLES[kind] for kind in kinds), *ratios], rows)
 
 
-def with_range(values: list[float]) -> str:
+def java_leads(rounds: Rounds) -> list[str]:
+    """Describes each figure whose median is better with Java, however slightly."""
+    found = []
+    for name in rounds.names:
+        is_better = operator.gt if name.endswith(RATE) else operator.lt
+        for kind in () if name.endswith(PACE) else ("java", "tuned"):
+            java, ours = rounds.values(kind, name), rounds.values("ours", name)
+            if java and ours and is_better(median(java), median(ours)):
+                won = f"in {sum(map(is_better, java, ours))} of {len(ours)} rounds"
+                figures = f"{TITLES[kind]} {with_range(java)}, IronKeeper {with_range(ours)}"
+                found.append(f"{name}: {figures}, {won}")
+    return found
+
+
+def with_range(values: Sequence[float]) -> str:
     if not values:
-        return "–"
+        return NO_FIGURE
     if len(values) == 1:
         return shown(values[0])
     return f"{shown(median(values))} ({shown(min(values))}–{shown(max(values))})"

@@ -10,10 +10,13 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 REPO = Path(__file__).resolve().parents[2]
-BINARY = os.environ.get("IRONKEEPER_BIN", str(REPO / "target/dist/ironkeeper"))
+DIST = REPO / "target/dist/ironkeeper"
+BUILD = ["cargo", "build", "--profile", "dist", "--locked", "--features", "tls"]
+BINARY = os.path.abspath(os.environ.get("IRONKEEPER_BIN", DIST))
 PORTS = itertools.count(24_600)
 
 
@@ -64,7 +67,8 @@ class Server:
         self.config = self.directory / "zoo.cfg"
         settings = ["tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0",
                     "4lw.commands.whitelist=*", "admin.enableServer=false",
-                    f"dataDir={self.data}", f"clientPort={port}", *lines]  # fmt: skip
+                    f"dataDir={self.data}", "clientPortAddress=127.0.0.1", f"clientPort={port}",
+                    *lines]  # fmt: skip
         self.config.write_text("\n".join(settings) + "\n")
 
     def make_directory(self, myid=None):
@@ -168,12 +172,24 @@ def new_server(kind: str, directory: Path) -> Server:
     return Server(kind, directory / str(port), port)
 
 
+@contextlib.contextmanager
+def running(servers: list[Server]) -> Iterator[list[Server]]:
+    """Yields the servers with the leader last, so that a single client always uses a follower."""
+    with contextlib.ExitStack() as stack:
+        for server in servers:
+            stack.callback(server.stop)
+            server.start(wait=False)
+        for server in servers:
+            server.wait()
+        yield sorted(servers, key=lambda server: "Mode: leader" in server.word("srvr", 10))
+
+
 class Ensemble:
-    def __init__(self, kind, directory, roles=("participant",) * 3, lines=()):
-        count = len(roles)
+    def __init__(self, kind, directory, lines=()):
+        count = 3
         ports = free_ports(3 * count)
-        members = [f"server.{i + 1}=127.0.0.1:{ports[count + i]}:{ports[2 * count + i]}:{role}"
-                   for i, role in enumerate(roles)]  # fmt: skip
+        members = [f"server.{i + 1}=127.0.0.1:{ports[count + i]}:{ports[2 * count + i]}:participant"
+                   for i in range(count)]  # fmt: skip
         self.servers = [Server(kind, Path(directory) / str(i + 1), ports[i], [*members, *lines], i + 1)
                         for i in range(count)]  # fmt: skip
 
@@ -181,13 +197,6 @@ class Ensemble:
         for server in self.servers:
             server.start(wait=False)
         self.wait()
-
-    def reset(self) -> None:
-        """Restarts the ensemble without data."""
-        self.stop()
-        for server in self.servers:
-            server.wipe()
-        self.start()
 
     def wait(self):
         for server in self.servers:
@@ -200,7 +209,6 @@ class Ensemble:
         return wait_for("a leader", found)[0]
 
     def followers(self):
-        """All but the leader; an observer, too."""
         leader = self.leader()
         return [s for s in self.servers if s is not leader]
 

@@ -1,54 +1,52 @@
-"""The scenario of `tests/bench/run --slow-disk`: writes on disks whose sync takes 2 ms, like many
-network volumes. The data is on tmpfs, and a preloaded library sleeps instead of syncing."""
+"""The scenario of `tests/bench/run --slow-disk`: writes on three servers, each with a real file
+system on a modelled volume that takes 2 ms, like many network volumes."""
 
 import contextlib
 import random
 import select
-import subprocess
-import tempfile
 import time
 from collections import deque
 from collections.abc import Iterator
-from pathlib import Path
 from statistics import quantiles
 
+import volume
+from load_generator import bench, warm_up
 from loads import Load
+from plan import Plan
 from raw_client import Client, close_sessions, set_data
-from servers import BINARY, REPO, Ensemble, Server, new_server
+from results import Figures, Rounds, Tables, markdown
+from servers import Server, running
 
-SYNC_MICROSECONDS = 2_000
 LOADS = {
-    "1 waiting client writes": Load("set", 1, 1),
-    **{f"{count} waiting clients write": Load("set", count, 1) for count in (2, 4, 8, 16, 32, 200)},
-    "16 pipelining clients write": Load("set", 16, 16),
+    "1 waiting client: ops/s": Load("set", 1, 1),
+    **{
+        f"{count} waiting clients: ops/s": Load("set", count, 1) for count in (2, 4, 8, 16, 32, 200)
+    },
 }
-# Writes per second of the clients that arrive independently.
-ARRIVAL_RATES = [300, 2_000]
-INDEPENDENT_CLIENTS = 200
+INDEPENDENT_CLIENTS, ARRIVALS_PER_SECOND = 200, 2_000
+INDEPENDENT = f"{ARRIVALS_PER_SECOND:,} independent writes/s: p99, ms"
 
 
 @contextlib.contextmanager
-def servers_of(kind: str, count: int, directory: Path, before: str) -> Iterator[list[Server]]:
-    """Runs that many servers on slow disks. The leader comes last."""
-    library = directory / f"{kind}.so"
-    source = REPO / "tests/support/slow_sync.c"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
-    program = "java" if kind == "java" else "ours"
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as data, contextlib.ExitStack() as stack:
-        group = Ensemble(program, data).servers if count > 1 else [new_server(program, Path(data))]
-        for server in group:
-            server.binary = before if kind == "before" else BINARY
-            server.environment["LD_PRELOAD"] = str(library)
-            server.environment["SYNC_MICROSECONDS"] = str(SYNC_MICROSECONDS)
-            stack.callback(server.stop)
-            server.start(wait=False)
-        for server in group:
-            server.wait()
-        yield sorted(group, key=lambda server: server.mode() == "leader")
+def on_volumes(plan: Plan, kind: str, file_system: str, model: str) -> Iterator[list[Server]]:
+    directory = plan.directory / file_system / kind
+    with contextlib.ExitStack() as stack:
+        for number in (1, 2, 3):
+            stack.enter_context(volume.mounted(directory / f"{number}/data", file_system, model))
+        servers = plan.new_servers(kind, 3, directory)
+        assert all(server.data.is_mount() for server in servers)
+        yield stack.enter_context(running(servers))
+
+
+def waiting_writers(
+    figures: Figures, servers: list[Server], file_system: str, name: str, seconds: float
+) -> None:
+    got = bench("mix", servers, *LOADS[name].options(seconds / 4, seconds / 20))
+    figures[f"{file_system}, {name}"] = got["ops_per_s"]
 
 
 def independent_writes(
-    figures: dict[str, float], servers: list[Server], rate: int, seconds: float
+    figures: Figures, servers: list[Server], file_system: str, seconds: float
 ) -> None:
     """Writes arrive at random times, each from the client that has been idle longest."""
     clients = [Client(servers[n % len(servers)]).connected() for n in range(INDEPENDENT_CLIENTS)]
@@ -69,8 +67,31 @@ def independent_writes(
             client = idle.popleft()
             waiting[client.socket.fileno()] = client, time.monotonic()
             client.send(request)
-            due += chance.expovariate(rate)
+            due += chance.expovariate(ARRIVALS_PER_SECOND)
     close_sessions(clients)
-    percentiles = quantiles(latencies, n=100)
-    for percent in (50, 99):
-        figures[f"{rate:,} independent writes/s: p{percent}, ms"] = percentiles[percent - 1]
+    figures[f"{file_system}, {INDEPENDENT}"] = quantiles(latencies, n=100)[-1]
+
+
+def measure(plan: Plan, model: str) -> Rounds:
+    rounds = plan.new_rounds()
+    for file_system in plan.select(volume.MKFS):
+        with contextlib.ExitStack() as stack:
+            groups = {
+                kind: stack.enter_context(on_volumes(plan, kind, file_system, model))
+                for kind in plan.kinds
+            }
+            for group in groups.values():
+                warm_up(plan, group, Load("set", 200, 1), plan.window(4))
+            for name in LOADS:
+                rounds.each(groups, waiting_writers, file_system, name, plan.seconds)
+            rounds.each(groups, independent_writes, file_system, plan.seconds * 3 / 4)
+    return rounds
+
+
+def tables(rounds: Rounds, model: str) -> Tables:
+    rows = []
+    for row in [*LOADS, INDEPENDENT]:
+        names = [f"{file_system}, {row}" for file_system in volume.MKFS]
+        rows.append([row, *(it for n in names for it in (rounds.pair(n), rounds.ratio(n)))])
+    titles = [it for file_system in volume.MKFS for it in (file_system, "ratio")]
+    return {f"slow-{model}": markdown([f"latency in the {model}", *titles], rows)}

@@ -1,4 +1,4 @@
-"""The analysis of `tests/bench/run --steps`: divides the writes of one client into steps, at the
+"""The scenario of `tests/bench/run --steps`: divides the writes of one client into steps, at the
 system calls that perf records."""
 
 import itertools
@@ -6,6 +6,13 @@ import re
 import subprocess
 from pathlib import Path
 from statistics import median
+
+from load_generator import start_bench
+from loads import Load
+from plan import Plan
+from results import TITLES, Figures, Rounds, Tables, markdown
+from servers import Server
+from throughput import groups_of
 
 # Each step, with the thread and event that end it in IronKeeper, and the event in the floor.
 STEPS = [
@@ -53,3 +60,25 @@ def medians(kind: str, events: list[tuple[str, float]]) -> dict[str, float]:
     if not writes:
         raise RuntimeError(f"perf recorded no complete write of {kind}")
     return {name: median(write[name] for write in writes) for name in writes[0]}
+
+
+def trace(figures: Figures, servers: list[Server], seconds: float) -> None:
+    (server,) = servers
+    with start_bench("mix", servers, *Load("set", 1, 1).options(60, 0)) as client:
+        try:
+            events = record(server.pid, server.directory / "perf.data", seconds)
+        finally:
+            client.kill()
+    figures.update(medians(server.kind, events))
+
+
+def measure(plan: Plan) -> Rounds:
+    rounds = plan.new_rounds()
+    with groups_of(plan, 1) as groups:
+        rounds.each(groups, trace, plan.seconds / 4)
+    return rounds
+
+
+def tables(rounds: Rounds) -> Tables:
+    rows = [[name, *(rounds.median(kind, name) for kind in rounds.kinds)] for name in rounds.names]
+    return {"one-write": markdown(["", *(TITLES[kind] for kind in rounds.kinds)], rows)}

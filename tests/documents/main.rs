@@ -2,6 +2,7 @@
 //! settings and identifiers in backticks or code blocks must exist; write anything else without
 //! backticks. Every code block in the manual must be run or parsed by a test.
 
+mod benchmarks;
 mod figures;
 mod structure;
 

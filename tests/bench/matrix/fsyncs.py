@@ -8,6 +8,7 @@ from harness import zk
 from matrix.clients import Session
 from matrix.cluster import Cluster, new_cluster
 from matrix.failures import RECONFIG
+from results import TITLES, markdown
 
 # isort: split
 import wire
@@ -147,8 +148,7 @@ def measure(kind: str) -> dict[str, int]:
         return counts | {"a reconfiguration": reconfigure(settled(c))}
 
 
-def print_table(titles: dict[str, str]) -> None:
-    columns = [measure(kind) for kind in titles]
-    print("| step | " + " | ".join(titles.values()) + " |\n|---|" + "---:|" * len(titles))
-    for step in columns[0]:
-        print(f"| {step} | " + " | ".join(str(column[step]) for column in columns) + " |")
+def table(kinds: list[str]) -> str:
+    columns = [measure(kind) for kind in kinds]
+    rows = [[step, *(str(column[step]) for column in columns)] for step in columns[0]]
+    return markdown(["step", *(TITLES[kind] for kind in kinds)], rows)

@@ -1,9 +1,10 @@
-"""Prints the matrix, and marks where IronKeeper is worse than Java or misses a goal."""
+"""Formats the matrix, and marks where IronKeeper is worse than Java or misses a goal."""
 
 from statistics import median
 from typing import NamedTuple
 
 from matrix.failures import FAILURES
+from results import Report, markdown
 
 
 class Case(NamedTuple):
@@ -51,14 +52,14 @@ def cell(results: Results, failure: str, servers: int, measure: str) -> str:
     return f"{column.format(java)} / {text}"
 
 
-def print_table(results: Results, rows: list[tuple[str, int]]) -> None:
-    print("medians; each cell is Java 3.9.5 / IronKeeper, in bold where IronKeeper is worse\n")
-    print("| failure | servers | " + " | ".join(c.title for c in COLUMNS.values()) + " |")
-    print("|---|---:|" + "---:|" * len(COLUMNS))
-    previous = None
+def report(results: Results, rows: list[tuple[str, int]]) -> Report:
+    lines, java_leads, previous = [], [], None
     for failure, servers in rows:
         title = "" if failure == previous else f"`{failure}`: {FAILURES[failure].description}"
-        cells = (cell(results, failure, servers, measure) for measure in COLUMNS)
-        print(f"| {title} | {servers} | " + " | ".join(cells) + " |")
+        cells = {it.title: cell(results, failure, servers, name) for name, it in COLUMNS.items()}
+        lines.append([title, str(servers), *cells.values()])
+        bold = {column: text.replace("**", "") for column, text in cells.items() if "**" in text}
+        java_leads += [f"{failure}: {it}: Java / IronKeeper {text}" for it, text in bold.items()]
         previous = failure
-    print()
+    titles = ["failure", "servers", *(column.title for column in COLUMNS.values())]
+    return Report({"failure-matrix": markdown(titles, lines)}, java_leads)

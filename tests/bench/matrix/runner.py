@@ -8,27 +8,34 @@ import json
 import multiprocessing
 import os
 import shutil
+import signal
 import sys
 import tempfile
 import time
 from collections import defaultdict
 from pathlib import Path
 
+import pytest
+
 from harness import zk
 from harness.latency import slow_links
 from matrix.cluster import Cluster, new_cluster
 from matrix.failures import FAILURES, RECONFIG
-from matrix.report import COLUMNS, Case, Results, print_table
+from matrix.report import COLUMNS, Case, Results, report
 from matrix.trial import Trial
+from results import Report
 
 CASES_PER_JAVA_ENSEMBLE = 8
 
 
-def select_rows(patterns: list[str], sizes: list[int]) -> list[tuple[str, int]]:
+def select_rows(patterns: list[str], sizes: list[int] | None) -> list[tuple[str, int]]:
+    """Without `sizes`, each failure runs on the smallest ensemble in which it can happen."""
     for pattern in patterns:
         if not fnmatch.filter(FAILURES, pattern):
             sys.exit(f"--rows: no failure matches {pattern!r}. Choose from: {', '.join(FAILURES)}")
     names = [name for name in FAILURES if any(fnmatch.fnmatch(name, p) for p in patterns)]
+    if not sizes:
+        return [(name, min(FAILURES[name].sizes)) for name in names]
     rows = [(name, size) for name in names for size in FAILURES[name].sizes if size in sizes]
     return rows or sys.exit("These failures need another ensemble size. Omit --servers")
 
@@ -96,10 +103,11 @@ def run_batch(
         for case in batch:
             failure = FAILURES[case.failure]
             setup = (case.kind, case.servers, failure.settings, failure.observers)
-            cluster = cluster or stack.enter_context(new_cluster(*setup))
             try:
+                cluster = cluster or stack.enter_context(new_cluster(*setup))
                 measured.append((case, measure(cluster, case, options)))
-            except (AssertionError, OSError, RuntimeError) as error:
+            # The harness's exceptions would end this worker, and the pool would wait forever.
+            except (Exception, pytest.skip.Exception, pytest.fail.Exception) as error:
                 print(f"Cannot measure {case}: {error!r}", file=sys.stderr)
                 stack.close()
                 cluster = None
@@ -108,6 +116,8 @@ def run_batch(
 
 def start_worker(directory: str) -> None:
     zk.die_with_parent()
+    # The pool ends its workers with this signal, and their servers die with them.
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
     # With a session of its own, each ensemble gets its own share from Linux's autogroup scheduler.
     os.setsid()
     tempfile.tempdir = directory
@@ -123,7 +133,7 @@ def prepare_output(options: argparse.Namespace) -> None:
         sys.exit(f"Cannot write to {error.filename}: {error.strerror}")
 
 
-def run(kinds: list[str], options: argparse.Namespace) -> None:
+def run(kinds: list[str], options: argparse.Namespace) -> Report:
     if options.jobs < 1:
         sys.exit("--jobs must be at least 1")
     rows = select_rows(options.rows or ["leader-killed" if options.quick else "*"], options.servers)
@@ -140,6 +150,7 @@ def run(kinds: list[str], options: argparse.Namespace) -> None:
             for case, measures in batch:
                 results[case].append(measures)
                 pending.remove(case)
-    print_table(results, rows)
     if pending:
+        print(*report(results, rows).tables.values())
         sys.exit(f"{len(pending)} measurements failed. With --save and --load, only they are rerun")
+    return report(results, rows)

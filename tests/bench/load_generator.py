@@ -1,0 +1,45 @@
+"""Runs `ironkeeper bench`, which loads IronKeeper and Java servers alike."""
+
+import json
+import subprocess
+import sys
+from typing import Any
+
+from loads import Load
+from plan import Plan
+from results import shown
+from servers import BINARY, Server
+
+
+def start_bench(mode: str, servers: list[Server], *options: object) -> subprocess.Popen[str]:
+    command = [BINARY, "bench", mode, "--json", *map(str, options), *servers[0].speech]
+    command += ["-s", ",".join(f"127.0.0.1:{server.loaded_port}" for server in servers)]
+    command += ["-p", ",".join(str(server.pid) for server in servers)]
+    return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+
+
+def bench(mode: str, servers: list[Server], *options: object) -> dict[str, Any]:
+    """Returns the figures of one run. Failed requests count towards them, so they are an error."""
+    with start_bench(mode, servers, *options) as process:
+        try:
+            out, _ = process.communicate()
+        finally:
+            process.kill()
+    if process.returncode != 0:
+        raise RuntimeError(f"bench {mode} {options} exited with {process.returncode}")
+    figures = json.loads(out)
+    if figures.get("errors"):
+        raise RuntimeError(f"bench {mode} {options}: {figures['errors']:.0f} requests have failed")
+    return figures
+
+
+def warm_up(plan: Plan, servers: list[Server], load: Load, window: float, flat: int = 3) -> None:
+    """Loads JVMs until `flat` consecutive windows are within 3 % of the earlier best."""
+    if servers[0].kind != "java":
+        return
+    rates: list[float] = []
+    while len(rates) <= flat or max(rates) > 1.03 * max(rates[:-flat]):
+        rates.append(bench("mix", servers, *load.options(window, 0))["ops_per_s"])
+        if plan.quick:
+            break
+    print(f"warm-up, {load}:", *map(shown, rates), file=sys.stderr)
