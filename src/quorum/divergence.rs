@@ -5,12 +5,16 @@
 //!
 //! An intact member gives up its history only on proof of divergence, and only for a leader that a
 //! quorum has established without it, or that the operator has chosen with `ironkeeper recover`.
+//! Where the trees differ, `mismatch.rs` decides whether that quorum still has the leader's.
 //! The proofs and the steps are in "Divergence" of `ARCHITECTURE.md`.
 //!
 //! Pure: time is an argument, in milliseconds.
 
+pub(crate) mod mismatch;
+
 use std::collections::BTreeMap;
 
+use self::mismatch::MismatchTracker;
 use super::election::Shunned;
 use crate::base::log_limiter::LogLimiter;
 use crate::wire::election::Abstention;
@@ -27,7 +31,10 @@ pub struct Leadership {
 }
 
 /// How long the other servers get to elect another leader before a diverged one is retried, ms.
+/// It doubles with each further mismatch. Otherwise a diverged voter could elect each of the others
+/// in turn and leave it, so that they never meet.
 const SHUN_MS: i64 = 2_000;
+const MAX_DOUBLINGS: u32 = 3;
 
 /// The response to a tree that differs from the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +72,9 @@ pub struct Divergence {
     requested_snapshot: bool,
     /// Leaders with different data that no quorum is known to share.
     shunned: BTreeMap<i64, Shunned>,
+    /// How often a leader was shunned since `shunned` was last empty.
+    times_shunned: u32,
+    pub(crate) mismatch: MismatchTracker,
     conflict: Option<Conflict>,
     /// The epoch of a leadership whose quorum had lost an epoch in this server's log.
     lossy_epoch: Option<i64>,
@@ -82,7 +92,8 @@ impl Divergence {
         };
         if remedy == Remedy::LookElsewhere {
             self.shunned.insert(leadership.leader, Shunned { epoch: leadership.epoch, until: 0 });
-            let until = (now + SHUN_MS) as u64;
+            let until = (now + (SHUN_MS << self.times_shunned.min(MAX_DOUBLINGS))) as u64;
+            self.times_shunned += 1;
             self.shunned.values_mut().for_each(|shunned| shunned.until = until);
         }
         self.replaces_history = remedy == Remedy::TakeOver;
@@ -149,7 +160,13 @@ impl Divergence {
     pub fn agrees(&mut self) {
         self.tried = None;
         self.requested_snapshot = false;
+        self.forget_mismatches();
+    }
+
+    fn forget_mismatches(&mut self) {
         self.shunned.clear();
+        self.times_shunned = 0;
+        self.mismatch.resolve();
     }
 
     /// Whether the next leader's snapshot must replace the local history.
@@ -165,7 +182,7 @@ impl Divergence {
     /// Records that the leader's snapshot has replaced the local history.
     pub fn taken_over(&mut self, leadership: Leadership) {
         self.replaces_history = false;
-        self.shunned.clear();
+        self.forget_mismatches();
         self.tried = Some((Remedy::TakeOver, leadership));
     }
 
@@ -178,6 +195,11 @@ impl Divergence {
     pub fn shunned(&self, now: i64) -> BTreeMap<i64, Shunned> {
         let shunned = self.shunned.iter().filter(|(_, shunned)| shunned.until > now as u64);
         shunned.map(|(sid, shunned)| (*sid, *shunned)).collect()
+    }
+
+    /// Ends the time for which `leader` is shunned. Returns whether any of it was left.
+    pub(crate) fn stop_shunning(&mut self, leader: i64, now: i64) -> bool {
+        self.shunned.get_mut(&leader).is_some_and(|it| std::mem::take(&mut it.until) > now as u64)
     }
 
     /// This server abstains while it must resync, refuses to join, or may have diverged.
@@ -298,8 +320,21 @@ mod tests {
         assert_eq!(divergence.differs(FIRST, false, 0), Remedy::LookElsewhere);
         assert_eq!(divergence.differs(other, false, 500), Remedy::LookElsewhere);
         let deadlines: Vec<u64> = divergence.shunned(500).values().map(|s| s.until).collect();
-        assert_eq!(deadlines, [2_500, 2_500]);
+        assert_eq!(deadlines, [4_500, 4_500]);
         assert_eq!(divergence.differs(NEXT, false, 2_600), Remedy::LookElsewhere);
+    }
+
+    #[test]
+    fn a_server_that_keeps_differing_leaves_the_others_more_time_to_meet() {
+        fn next_wait(divergence: &mut Divergence) -> u64 {
+            divergence.differs(FIRST, false, 0);
+            divergence.shunned(0)[&FIRST.leader].until
+        }
+        let mut divergence = Divergence::default();
+        let waits = [(); 5].map(|()| next_wait(&mut divergence));
+        assert_eq!(waits, [2_000, 4_000, 8_000, 16_000, 16_000]);
+        divergence.agrees();
+        assert_eq!(next_wait(&mut divergence), 2_000);
     }
 
     #[test]

@@ -427,6 +427,7 @@ impl Replica {
         following.synced_config = tree.config().map(String::from);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
+        tree.mark_verified();
         let discards_writes = self.discards_writes(&cx.db.tree, &tree);
         if !self.may_install(&tree, discards_writes, cx, out) {
             return;

@@ -97,6 +97,9 @@ impl DataTree {
         let applied = self.apply(&record.header, &record.txn, triggers);
         if let Some(digest) = &record.digest {
             self.compare_digest(record.header.zxid, digest);
+        } else if !matches!(record.txn, Txn::Error(_)) {
+            // Its leader has digests disabled, so there is nothing more to wait for.
+            self.mark_verified();
         }
         applied
     }

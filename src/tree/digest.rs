@@ -123,6 +123,8 @@ pub(super) struct DigestHistory {
     pub fuzzy: bool,
     /// Every digest that came with a transaction from this zxid on has matched.
     pub verified_from: i64,
+    /// See `DataTree::last_verified`.
+    pub last_verified: i64,
 }
 
 impl DigestHistory {
@@ -158,6 +160,7 @@ impl DigestHistory {
         self.is_verified = (theirs.version, theirs.digest) == (ours.version, ours.digest);
         if self.is_verified {
             (self.fuzzy, self.verified_from) = (false, self.verified_from.min(theirs.zxid));
+            self.last_verified = theirs.zxid;
         } else {
             self.verified_from = i64::MAX;
         }

@@ -60,6 +60,31 @@ impl Condition {
     }
 }
 
+/// How far a follower's tree is known to match its leader's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct VerifiedTree {
+    /// The last transaction at which it has matched.
+    pub last_verified: i64,
+    /// The tree's present digest.
+    pub digest: i64,
+}
+
+impl VerifiedTree {
+    /// Reported by a server that does not serve, or whose tree differs from its leader's.
+    pub const NOTHING: Self = Self { last_verified: -1, digest: -1 };
+
+    fn parse(text: &str) -> Option<Self> {
+        let (zxid, digest) = text.split_once(':')?;
+        Some(Self { last_verified: zxid.parse().ok()?, digest: digest.parse().ok()? })
+    }
+}
+
+impl fmt::Display for VerifiedTree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.last_verified, self.digest)
+    }
+}
+
 /// The sender's data, and what the sender requires of the receiver's.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct DataReport {
@@ -80,6 +105,9 @@ pub(crate) struct DataReport {
     /// No quorum has connected to the leader in the vote yet, as far as the sender knows. `None`
     /// from releases up to 0.7.0.
     pub awaits_quorum: Option<bool>,
+    /// `None` except from a follower that compares digests, and from releases up to 0.8.0. It is
+    /// sent only after `awaits_quorum`.
+    pub tree: Option<VerifiedTree>,
 }
 
 impl DataReport {
@@ -95,9 +123,10 @@ impl DataReport {
         } = self;
         let condition = self.condition.name();
         let awaits_quorum = self.awaits_quorum.map(|it| format!(" {it}")).unwrap_or_default();
+        let tree = self.tree.map(|it| format!(" {it}")).unwrap_or_default();
         let line = format!(
             "{REPORT}{condition} {zxid} {expects_data} {waives} {epoch_floor} \
-             {may_vote_while_joining} {outdated_below}{awaits_quorum}"
+             {may_vote_while_joining} {outdated_below}{awaits_quorum}{tree}"
         );
         attach(notification, &line);
     }
@@ -117,6 +146,7 @@ impl DataReport {
             outdated_below: fields.next().and_then(|it| it.parse().ok()).unwrap_or(0),
             // Release 0.7.0 may send checksums here, and ignores any other text.
             awaits_quorum: fields.next().and_then(|it| it.parse().ok()),
+            tree: fields.next().and_then(VerifiedTree::parse),
         })
     }
 }
@@ -209,6 +239,16 @@ mod tests {
         assert_eq!(DataReport::take_from(&mut notification), Some(report));
         assert_eq!(take_proposal(&mut notification).unwrap(), "server.1=a:1:2\nversion=5");
         assert_eq!(notification, vote("version=0"));
+    }
+
+    #[test]
+    fn a_follower_appends_how_far_its_tree_is_verified() {
+        let tree = Some(VerifiedTree { last_verified: 6, digest: 99 });
+        let report = DataReport { awaits_quorum: Some(false), tree, ..DataReport::default() };
+        let mut notification = vote("");
+        report.attach_to(&mut notification);
+        assert_eq!(notification, vote("\n#data intact 0 false false 0 false 0 false 6:99"));
+        assert_eq!(DataReport::take_from(&mut notification), Some(report));
     }
 
     #[test]

@@ -96,7 +96,6 @@ coverage! {
     diverged_learners: 0,
     diverged_snapshots: 0,
     copied_unnoticed: 0,
-    known_defects: 0,
     mismatch_reloads: 0,
     mismatch_resyncs: 0,
     mismatch_snapshots: 0,

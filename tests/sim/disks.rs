@@ -153,6 +153,8 @@ impl World {
     /// The copies must lack an acknowledged znode, whose parent no client changes.
     pub fn restore_all_but_one(&mut self, copies: &[MemDisk]) {
         self.quiesce();
+        // A server that has only just received a snapshot has seen nothing committed.
+        assert!(self.run(self.now + TIMEOUT, World::all_serve), "not every server serves");
         self.check_no_alarm();
         self.checks.memory_lost = true;
         let running = self.draw_voters(1)[0];

@@ -9,6 +9,7 @@ use ironkeeper::replica::internals::Rule;
 use ironkeeper::replica::{Event, LinkEvent};
 use ironkeeper::storage::mem_disk::{Fault as DiskFault, Unsynced};
 use ironkeeper::storage::{SnapshotOptions, snap_store};
+use ironkeeper::tree::DataTree;
 use ironkeeper::wire::quorum::{QuorumPacket, packet};
 use ironkeeper::wire::{Record, TxnRecord};
 
@@ -57,18 +58,6 @@ enum Outcome {
     /// A limit of detection: snapshots have taken the wrong copy to so many voters that the rest
     /// are no quorum. No digest had warned those voters.
     CopiedUnnoticed,
-    Defect(Defect),
-}
-
-/// Faults of the server. A history that shows one ends there, and fails only with `SIM_STRICT`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Defect {
-    /// Voters that have found a mismatch with a diverged leader still give way to it.
-    GivesWay,
-    /// A diverged voter elects each of the others in turn and leaves it, so that they never meet.
-    Livelock,
-    /// A diverged learner takes its logged digest for Java's, and reloads forever.
-    NeverResyncs,
 }
 
 impl Knobs {
@@ -109,15 +98,8 @@ impl World {
         } else {
             self.create_canary();
             self.diverge_during_faults(cause);
-            match self.recover_from_divergence() {
-                Outcome::Repaired => {}
-                Outcome::CopiedUnnoticed => self.coverage.copied_unnoticed += 1,
-                Outcome::Defect(defect) => {
-                    let is_strict = std::env::var_os("SIM_STRICT").is_some();
-                    assert!(!is_strict, "known defect: {defect:?}");
-                    self.coverage.known_defects += 1;
-                }
-            }
+            let outcome = self.recover_from_divergence();
+            self.coverage.copied_unnoticed += u64::from(outcome == Outcome::CopiedUnnoticed);
         }
         let count = |rule| trace::times_applied(0, rule);
         self.coverage += Coverage {
@@ -197,7 +179,13 @@ impl World {
                 }
                 has_diverged
             }
-            Cause::Snapshot => self.corrupt_snapshot(s, corruption),
+            Cause::Snapshot => {
+                let has_diverged = self.corrupt_snapshot(s, corruption);
+                if has_diverged {
+                    self.crash(s, Unsynced::Kept);
+                }
+                has_diverged
+            }
             Cause::ReusedZxid => self.reuse_zxid(s, corruption),
             Cause::Restore => unreachable!("a restore has no canary"),
         }
@@ -228,6 +216,13 @@ impl World {
         }
     }
 
+    fn save_snapshot(&self, s: usize, tree: &DataTree) {
+        let server = &self.servers[s];
+        let dir = server.layout().snap_dir();
+        snap_store::save(&server.disk, &dir, &tree.freeze(), SnapshotOptions::default())
+            .expect("a working disk");
+    }
+
     fn corrupt_snapshot(&mut self, s: usize, corruption: Corruption) -> bool {
         let server = &self.servers[s];
         let Some(file) = self.snapshots_of(s).into_iter().next() else { return false };
@@ -236,11 +231,8 @@ impl World {
         if !self.checks.canary.corrupt(corruption, &mut tree) {
             return false;
         }
-        let dir = server.layout().snap_dir();
-        snap_store::save(&server.disk, &dir, &tree.freeze(), SnapshotOptions::default())
-            .expect("a working disk");
+        self.save_snapshot(s, &tree);
         self.coverage.diverged_snapshots += 1;
-        self.crash(s, Unsynced::Kept);
         true
     }
 
@@ -271,43 +263,18 @@ impl World {
             let healed = self.now;
             let is_over = |w: &World| w.checks.acked_since(healed) && w.all_serve_the_canary();
             let is_lost = |w: &World| !w.has_quorum_without(|_| true);
-            if !self.run(healed + PATIENCE, |w| is_lost(w) || is_over(w)) {
-                let defect = self.explain_outage();
-                return Outcome::Defect(defect.expect("not every member serves the correct copy"));
-            }
+            let has_ended = self.run(healed + PATIENCE, |w| is_lost(w) || is_over(w));
+            assert!(has_ended, "not every member serves the correct copy");
             if !self.has_quorum_without(|it| it == Acquired::Unnoticed) {
                 return Outcome::CopiedUnnoticed;
             }
-            if is_lost(self) {
-                return Outcome::Defect(Defect::GivesWay);
-            }
+            assert!(!is_lost(self), "voters that had found a mismatch have taken the wrong copy");
             self.all_well();
         }
         let may_alarm = (0..self.servers.len()).filter(|s| self.checks.canary.may_alarm(*s));
         self.damaged.ever_damaged.extend(may_alarm);
         self.check_history();
         Outcome::Repaired
-    }
-
-    fn explain_outage(&self) -> Option<Defect> {
-        let canary = &self.checks.canary;
-        let (diverged, intact): (Vec<usize>, Vec<usize>) =
-            (0..self.knobs.voters).partition(|s| canary.ever_diverged.contains_key(s));
-        let count = |s: &usize, rule| trace::times_applied(s + 1, rule);
-        let gave_way =
-            |s: &usize| count(s, Rule::MismatchReload) > 0 && count(s, Rule::MismatchResync) > 0;
-        let keeps_leaving =
-            |s: &usize| count(s, Rule::MismatchReload) + count(s, Rule::SnapshotRefused) >= 5;
-        if self.checks.acked_since(self.now - PATIENCE / 2) {
-            let is_stuck = |s: &usize| keeps_leaving(s) && count(s, Rule::MismatchResync) == 0;
-            let is_stuck = !self.knobs.has_ascii_paths && canary.ever_diverged.keys().any(is_stuck);
-            is_stuck.then_some(Defect::NeverResyncs)
-        } else if canary.has_misled && intact.iter().any(gave_way) {
-            Some(Defect::GivesWay)
-        } else {
-            let is_alone = diverged.iter().any(keeps_leaving) && !intact.iter().any(keeps_leaving);
-            is_alone.then_some(Defect::Livelock)
-        }
     }
 
     fn all_serve_the_canary(&self) -> bool {
@@ -348,8 +315,7 @@ pub fn check_coverage(seen: &Coverage, histories: u64) {
         seen.read_only_servers,
     ];
     assert!(events.iter().all(|count| *count >= histories / 100), "too little was seen");
-    let unfinished = seen.copied_unnoticed + seen.known_defects;
-    assert!(unfinished < histories / 6, "too many histories ended early");
+    assert!(seen.copied_unnoticed < histories / 10, "too many histories ended early");
 }
 
 /// Three voters that have the canary, and their leader.
@@ -377,7 +343,6 @@ fn a_snapshot_does_not_show_that_its_leader_has_wrong_data() {
 }
 
 #[test]
-#[ignore = "fails with Defect::GivesWay"]
 fn the_followers_of_a_diverged_leader_keep_their_copy() {
     let (mut world, leader) = three_voters(0, |_| {});
     world.wait(SECOND);
@@ -386,4 +351,80 @@ fn the_followers_of_a_diverged_leader_keep_their_copy() {
     assert!(world.diverge(leader, Cause::Memory, Corruption::Missing));
     world.wait(200 * MS);
     assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
+}
+
+#[test]
+fn a_contradicting_snapshot_does_not_replace_the_copy_of_a_quorum() {
+    let (mut world, leader) = three_voters(0, |knobs| (knobs.ring, knobs.size_factor) = (1, -1.0));
+    let lagging = (leader + 1) % 3;
+    world.isolate(lagging);
+    world.wait(2 * SECOND);
+    world.busy = false;
+    world.wait(SECOND);
+    assert!(world.diverge(leader, Cause::Memory, Corruption::WrongZxid));
+    world.blocked.clear();
+    world.wait(20 * SECOND);
+    assert!(trace::times_applied(lagging + 1, Rule::SnapshotRefused) > 0);
+    world.busy = true;
+    assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
+}
+
+#[test]
+fn a_diverged_follower_resyncs_without_any_write() {
+    let (mut world, leader) = three_voters(0, |knobs| knobs.snap_count = 8);
+    world.wait(2 * SECOND);
+    world.busy = false;
+    world.wait(SECOND);
+    assert!(world.diverge((leader + 1) % 3, Cause::Snapshot, Corruption::WrongData));
+    world.start((leader + 1) % 3);
+    assert!(world.run(world.now + 2 * SECOND, World::all_serve_the_canary));
+}
+
+#[test]
+fn a_diverged_follower_resyncs_despite_non_ascii_paths() {
+    let (mut world, leader) =
+        three_voters(0, |knobs| (knobs.snap_count, knobs.has_ascii_paths) = (1_000_000, true));
+    world.wait(SECOND);
+    // The snapshot has only ASCII paths, so its digest shows no charset.
+    let follower = (leader + 1) % 3;
+    let process = world.servers[follower].process.as_ref().expect("a running server");
+    world.save_snapshot(follower, &process.db.read().tree);
+    world.create_for_certain("/caf\u{e9}");
+    world.busy = false;
+    world.wait(SECOND);
+    // A restart would write another snapshot.
+    assert!(world.diverge(follower, Cause::Memory, Corruption::WrongData));
+    assert!(world.corrupt_snapshot(follower, Corruption::WrongData));
+    for write in 0..3 {
+        world.wait(SECOND);
+        world.create_for_certain(&format!("/write-{write}"));
+    }
+    assert!(world.run(world.now + 2 * SECOND, World::all_serve_the_canary));
+}
+
+#[test]
+fn a_follower_whose_memory_alone_is_wrong_keeps_its_files() {
+    let (mut world, leader) = three_voters(0, |knobs| knobs.snap_count = 1_000_000);
+    let follower = (leader + 1) % 3;
+    world.isolate(follower);
+    // It then meets a leader that a quorum has established and verified without it.
+    world.crash(leader, Unsynced::Kept);
+    world.start(leader);
+    world.wait(3 * SECOND);
+    assert!(world.diverge(follower, Cause::Memory, Corruption::WrongData));
+    assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
+    assert_eq!(trace::times_applied(0, Rule::MismatchResync), 0);
+}
+
+/// While writes are outstanding, each digest follows from the previous one, not from the tree.
+#[test]
+fn a_leader_stops_serving_a_tree_that_differs_from_its_own_transactions() {
+    let (mut world, leader) =
+        three_voters(0, |knobs| (knobs.clients, knobs.snap_count) = (10, 1_000_000));
+    world.wait(500 * MS);
+    world.knobs.think = 100;
+    world.wait(100 * MS);
+    assert!(world.diverge(leader, Cause::Memory, Corruption::WrongData));
+    assert!(world.run(world.now + SECOND, World::all_serve_the_canary));
+    assert_eq!(trace::times_applied(0, Rule::MismatchReload), 0, "the followers were right");
 }

@@ -15,7 +15,6 @@
 //! `SIM_FROM=8000000000 …`                       rounds that begin with a sole voter
 //! `SIM_FROM=9000000000 …`                       data that diverges silently (`divergence.rs`)
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
-//! `SIM_STRICT=1 …`                              fails for the known defects of `divergence.rs`
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
 //! `SIM_SHARD=2/4 …`                             the second quarter of the seeds of each kind

@@ -45,7 +45,7 @@ impl Replica {
             Role::Leading(leading) => {
                 log::log!(level, "Shutdown called. For the reason {reason}");
                 self.epochs.note_accepted_by_learner(leading.core.highest_accepted());
-                next.delay = delay;
+                (next.delay, next.reload) = (delay, leading.needs_reload);
                 leading.into_unfinished()
             }
             Role::Following(following) => {
@@ -306,7 +306,7 @@ impl Replica {
                     if let Some(identity) = self.identity_for(to) {
                         identity.attach_to(&mut notification);
                     }
-                    self.attach_report(to, &mut notification);
+                    self.attach_report(to, &mut notification, cx);
                     if self.failover.is_some() {
                         data_report::attach_failover_support(&mut notification);
                         self.attach_status(to, &mut notification, cx);

@@ -9,7 +9,7 @@ use crate::replica::failover::Failover;
 use crate::replica::{Cx, Leading, Outputs, Replica, Role};
 use crate::session::lease::LEASE_MS;
 use crate::wire::data_report::Condition;
-use crate::wire::election::{Notification, ServerState};
+use crate::wire::election::{Abstention, Notification, ServerState};
 use crate::wire::peer_status::{PeerStatus, Phase, SyncStatus};
 
 impl Replica {
@@ -157,6 +157,7 @@ impl Replica {
     pub(super) fn attach_status(&mut self, to: i64, vote: &mut Notification, cx: Cx<'_>) {
         self.update_connectivity(cx);
         let has_fast_failover = self.has_fast_failover();
+        let is_shunned = self.divergence.shunned(cx.now.mono).contains_key(&to);
         let Some(failover) = &mut self.failover else { return };
         if !failover.is_legacy(to) {
             let mut status = failover.connectivity.next_status(to, &failover.timeouts);
@@ -165,6 +166,10 @@ impl Replica {
             status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
             status.yields &= has_fast_failover;
             status.wants_reply &= has_fast_failover;
+            // A shunned server must not count on this vote, or a better one would yield to it.
+            if is_shunned {
+                status.log = Abstention::Total.vote();
+            }
             status.attach_to(vote);
         }
     }

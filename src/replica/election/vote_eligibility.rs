@@ -7,7 +7,7 @@ use crate::quorum::observation::Observation;
 use crate::quorum::recovery::Recovery;
 use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::storage::MemberState;
-use crate::wire::data_report::{self, DataReport};
+use crate::wire::data_report::{self, Condition, DataReport};
 use crate::wire::election::{Notification, ServerState};
 
 /// How long running peers get to answer before a survivor leads alone or an alert is raised, ms.
@@ -38,7 +38,7 @@ impl Replica {
         self.epochs.current()
     }
 
-    pub(super) fn attach_report(&self, to: i64, vote: &mut Notification) {
+    pub(super) fn attach_report(&self, to: i64, vote: &mut Notification, cx: Cx<'_>) {
         let verifier = self.membership.verifier();
         let report = self.recovery.report_for(to, self.log.last_zxid(), &verifier);
         let awaits_quorum = match &self.role {
@@ -46,7 +46,8 @@ impl Replica {
             Role::Following(following) => following.core.as_ref().is_none_or(|it| it.epoch() <= 0),
             _ => true,
         };
-        DataReport { awaits_quorum: Some(awaits_quorum), ..report }.attach_to(vote);
+        let tree = self.tree_to_report(&cx.db.tree);
+        DataReport { awaits_quorum: Some(awaits_quorum), tree, ..report }.attach_to(vote);
         if let Some(next) = verifier.next().filter(|next| next.version() <= self.log.last_zxid()) {
             data_report::attach_proposal(vote, &next.config().to_string());
         }
@@ -69,7 +70,15 @@ impl Replica {
             return;
         }
         if verifier.is_voter(from) {
+            self.divergence.mismatch.heard(from, vote, report.and_then(|it| it.tree));
             self.update_recovery(|r| r.heard(from, vote, report, &verifier), cx, out);
+            // The operator has chosen that server's data.
+            if report.is_some_and(|it| it.condition == Condition::LossAccepted)
+                && matches!(self.role, Role::Looking(_))
+                && self.divergence.stop_shunning(from, cx.now.mono)
+            {
+                self.vote_again("a shunned server was recovered", cx, out);
+            }
         }
         // This server may have missed the addition of a joiner that needs its vote. It adopts the
         // proposal from a voter, or from any peer if its own vote does not count now. Otherwise it

@@ -29,6 +29,8 @@ pub struct Leading {
     pub out: Vec<LeaderOutput>,
     /// The reason to step down once the committed work is applied.
     pub(in crate::replica) leaving: Option<String>,
+    /// The tree in memory differs from the log.
+    pub(in crate::replica) needs_reload: bool,
     pub(in crate::replica) started: i64,
     /// The last epoch that this server had joined when it was elected.
     pub(in crate::replica) epoch_before: i64,
@@ -60,6 +62,7 @@ impl Leading {
             authority: None,
             out,
             leaving: None,
+            needs_reload: false,
             started: now,
             epoch_before,
             monitor: LearnerMonitor::default(),

@@ -3,11 +3,12 @@
 //!
 //! [`Divergence`]: crate::quorum::divergence::Divergence
 
+use crate::quorum::divergence::mismatch::Mismatch;
 use crate::quorum::divergence::{Leadership, Remedy};
 use crate::quorum::observation::{Observation, Rule};
 use crate::replica::{Cx, Draining, Now, Outputs, Replica, Role};
-use crate::tree::{DataTree, Descent};
-use crate::wire::data_report::Condition;
+use crate::tree::{DataTree, Descent, ZxidDigest};
+use crate::wire::data_report::{Condition, VerifiedTree};
 use crate::wire::quorum::{QuorumPacket, TreeState};
 use crate::wire::{Reader, Record, TxnDigest, TxnRecord, epoch_of, follows, time_of};
 
@@ -39,6 +40,24 @@ impl Replica {
             || self.recovery.is_recovering()
     }
 
+    /// As `prevails`, for a difference in the tree, which may be newer than the leadership.
+    fn tree_prevails(&self, leadership: Leadership) -> bool {
+        let is_outvoted = self.divergence.mismatch.is_outvoted(&self.membership.verifier());
+        self.is_established(leadership) && is_outvoted
+            || self.is_chosen(leadership)
+            || self.recovery.is_recovering()
+    }
+
+    /// What a follower reports in its votes, for a learner whose tree differs from the leader's.
+    pub(in crate::replica) fn tree_to_report(&self, tree: &DataTree) -> Option<VerifiedTree> {
+        let Role::Following(following) = &self.role else { return None };
+        let agrees =
+            following.serves() && !self.divergence.mismatch.is_unresolved_with(following.leader);
+        let compares = tree.known_digest().is_some()
+            && !self.leadership().is_some_and(|it| self.divergence.cannot_compare(it));
+        compares.then(|| if agrees { verified(tree) } else { VerifiedTree::NOTHING })
+    }
+
     /// Compares the digest that the leader sent for a zxid with the local one, once the tree has
     /// reached that zxid. Later transactions carry their own digests. Only a learner has one to
     /// compare.
@@ -66,10 +85,13 @@ impl Replica {
         let agrees =
             ours == Some(digest) || zxid == last && tree.has_non_ascii_paths() && is_of_java();
         following.may_truncate |= agrees;
+        let mismatch =
+            Mismatch { leader: following.leader, after: zxid, digest: Some(digest.digest) };
         match ours {
-            _ if agrees => self.divergence.agrees(),
-            Some(ours) if ours.version == digest.version => {
-                self.on_digest_mismatch(false, tree, now, out);
+            Some(ours) if ours == digest => self.divergence.agrees(),
+            // A digest that may be Java's disproves no earlier mismatch.
+            Some(ours) if !agrees && ours.version == digest.version => {
+                self.on_digest_mismatch(mismatch, false, tree, now, out);
             }
             _ => {}
         }
@@ -89,27 +111,43 @@ impl Replica {
         // Only an IronKeeper leader sends its previous epoch in LEADERINFO.
         let is_ironkeeper = matches!(&self.role, Role::Following(f) if f.epoch_before.is_some());
         let is_current = self.leadership().is_some_and(|l| l.epoch == epoch_of(tree.last_zxid()));
+        self.divergence.mismatch.review(verified(tree), self.role_serves());
         if tree.is_verified() {
             if is_ironkeeper && is_current {
                 self.divergence.agrees();
             }
         } else if mismatches > 0 {
             self.metrics.digest_mismatches_count.add(mismatches as i64);
-            // A leader or a standalone server has no one to resync from.
-            let is_own = self.role_serves() && self.leadership().is_none();
-            if is_own && self.sync.mismatch_log.allows(now.mono) {
-                log::warn!(
-                    "Digests are not matching. Value is Zxid. Value:{:#x}. This server's data in \
-                     memory differs from its log: restart it",
-                    tree.last_zxid()
-                );
+            if self.role_serves() && self.leadership().is_none() {
+                return self.on_own_mismatch(tree.last_zxid(), now, out);
             }
             let may_be_charset = tree.has_non_ascii_paths() && !(is_ironkeeper && is_current);
             // A transaction of an earlier epoch may have Java's digest. An IronKeeper leader sends
             // its own with the sync, which `compare_with_leader` checks instead.
-            if !(may_be_charset && is_ironkeeper) {
-                self.on_digest_mismatch(may_be_charset, tree, now, out);
+            if let Some(Leadership { leader, .. }) = self.leadership()
+                && !(may_be_charset && is_ironkeeper)
+            {
+                let mismatch = Mismatch { leader, after: tree.last_zxid() - 1, digest: None };
+                self.on_digest_mismatch(mismatch, may_be_charset, tree, now, out);
             }
+        }
+    }
+
+    /// Handles a tree that differs from the transactions that this server has prepared. Their
+    /// digests may still match the followers' trees, so no follower would leave this leader.
+    fn on_own_mismatch(&mut self, zxid: i64, now: Now, out: &mut Outputs) {
+        let mismatch = format!(
+            "Digests are not matching. Value is Zxid. Value:{zxid:#x}. This server's data in \
+             memory differs from its log"
+        );
+        let my_id = self.settings.my_id;
+        if let Role::Leading(leading) = &mut self.role
+            && !self.membership.verifier().is_quorum(|sid| sid == my_id)
+        {
+            leading.needs_reload = true;
+            self.step_down(&mismatch, out);
+        } else if self.sync.mismatch_log.allows(now.mono) {
+            log::warn!("{mismatch}: restart it");
         }
     }
 
@@ -131,7 +169,9 @@ impl Replica {
             && follows(tree.last_zxid(), record.header.zxid)
             && tree.contradicts(&record.txn)
         {
-            self.on_digest_mismatch(false, tree, cx.now, out);
+            let mismatch =
+                Mismatch { leader: following.leader, after: tree.last_zxid(), digest: None };
+            self.on_digest_mismatch(mismatch, false, tree, cx.now, out);
         }
     }
 
@@ -164,6 +204,7 @@ impl Replica {
     /// have computed it in a charset that cannot be verified.
     fn on_digest_mismatch(
         &mut self,
+        mismatch: Mismatch,
         may_be_charset: bool,
         tree: &DataTree,
         now: Now,
@@ -178,8 +219,10 @@ impl Replica {
         // and lets a quorum depose a diverged leader.
         let acts = !may_be_charset || self.divergence.is_first_mismatch(leadership);
         let remedy = if acts && tree.digest_is_conclusive() {
+            self.divergence.mismatch.record(mismatch);
             // The first mismatch may be in this server's memory only, so it never causes a resync.
-            let has_quorum = self.prevails(leadership) && self.divergence.has_differed_from(leader);
+            let has_quorum =
+                self.tree_prevails(leadership) && self.divergence.has_differed_from(leader);
             self.divergence.differs(leadership, has_quorum, now.mono)
         } else if self.divergence.may_differ(leadership) {
             Rule::MismatchSnapshot.report();
@@ -252,7 +295,11 @@ impl Replica {
         // of the previous epoch yet.
         let is_short = self.role.following().master == leader
             && self.divergence.lacks_committed(leadership, theirs.last_zxid());
-        let descent = match is_short || self.divergence.is_forgotten_by(leadership) {
+        let lacks_history = is_short || self.divergence.is_forgotten_by(leadership);
+        // A snapshot can hide a difference that a digest has shown.
+        let has_differed = self.divergence.mismatch.is_unresolved_with(leader)
+            && !self.divergence.is_unexplained();
+        let descent = match lacks_history || has_differed {
             true => Descent::Impossible,
             false => ours.descent_given(theirs, self.divergence.committed()),
         };
@@ -270,7 +317,16 @@ impl Replica {
             }
             Descent::NothingLeft => None,
             Descent::Impossible => {
-                let remedy = self.divergence.differs(leadership, self.prevails(leadership), now);
+                // Without digests, no follower can compare its tree with the leader's.
+                let has_quorum = match theirs.known_digest().filter(|_| !lacks_history) {
+                    Some(ZxidDigest { zxid, digest, .. }) => {
+                        let mismatch = Mismatch { leader, after: zxid, digest: Some(digest) };
+                        self.divergence.mismatch.record(mismatch);
+                        self.tree_prevails(leadership)
+                    }
+                    None => self.prevails(leadership),
+                };
+                let remedy = self.divergence.differs(leadership, has_quorum, now);
                 (remedy == Remedy::LookElsewhere).then(|| unresolved_divergence(leader))
             }
         }
@@ -388,6 +444,10 @@ impl Replica {
         let znodes = cx.db.tree.node_count();
         format!("{znodes} znodes and transactions up to {:#x}{age}", self.log.last_zxid())
     }
+}
+
+fn verified(tree: &DataTree) -> VerifiedTree {
+    VerifiedTree { last_verified: tree.last_verified(), digest: tree.digest() }
 }
 
 fn unresolved_divergence(leader: i64) -> String {

@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::wire::TxnDigest;
-use crate::wire::data_report::Condition;
+use crate::wire::data_report::{self, Condition, DataReport};
+use crate::wire::election::Abstention;
+use crate::wire::peer_status::PeerStatus;
+use crate::wire::quorum::LeaderInfo;
 
 fn sets_files_aside(bench: &Bench) -> bool {
     bench.log_commands().any(|it| matches!(it, LogCommand::ReplaceHistory { .. }))
@@ -125,4 +128,88 @@ fn standalone_data_is_set_aside_for_a_leader_with_as_many_znodes() {
     let (bench, link) = standalone_data_meets(&["/x", "/y"]);
     assert!(!bench.has_closed(link) && sets_files_aside(&bench));
     assert!(bench.has_znode("/x") && !bench.has_znode("/a"));
+}
+
+/// The snapshot itself shows nothing: its tree could descend from this server's.
+#[test]
+fn a_snapshot_is_refused_from_a_new_leader_that_has_lost_an_epoch_of_this_log() {
+    for (epoch_before, is_refused) in [(EPOCH, false), (EPOCH - 1, true)] {
+        let prepare = |replica, tree: &mut _| {
+            apply(tree, FIRST, &create_txn("/a"));
+            with_log(EPOCH, FIRST)(replica, tree)
+        };
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        bench.hear_of_leader(0);
+        let link = bench.connect_silently();
+        let info = LeaderInfo {
+            protocol_version: PROTOCOL_VERSION,
+            epoch_before: Some(epoch_before),
+            last_proposed: Some(0),
+        };
+        let next = epoch_start(EPOCH + 1);
+        bench.hear(link, QuorumPacket::new(packet::LEADERINFO, next, info.to_bytes()));
+        bench.log_done();
+        bench.hear_snapshot(link, tree_with(FIRST, &["/a", "/b"]));
+        assert_eq!((bench.has_closed(link), bench.has_znode("/b")), (is_refused, !is_refused));
+    }
+}
+
+/// Server 2 has just left server 1, whose first transaction had another digest.
+fn after_a_mismatch(prepare: impl FnOnce(Replica, &mut DataTree) -> Replica) -> Bench {
+    let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+    let link = bench.follow();
+    bench.sync(link);
+    let digest = Some(TxnDigest { version: 2, digest: 7 });
+    bench.hear_commit(link, &TxnRecord { digest, ..record(FIRST, 1, 1, create_txn("/a")) });
+    bench.look_again(tree_with(FIRST, &["/a"]));
+    bench
+}
+
+/// A vote for itself with a longer log than that of [`after_a_mismatch`].
+fn candidacy(sid: i64) -> Notification {
+    let vote = ballot(sid, ServerState::Looking, THREE);
+    Notification { zxid: FIRST + 1, peer_epoch: EPOCH, election_epoch: 9, ..vote }
+}
+
+#[test]
+fn a_leader_with_other_data_gets_a_vote_at_once_only_if_the_operator_has_chosen_it() {
+    for (condition, candidate) in [(Condition::Intact, 2), (Condition::LossAccepted, 1)] {
+        let mut bench = after_a_mismatch(|replica, _| replica);
+        let mut notification = candidacy(1);
+        DataReport { condition, ..DataReport::default() }.attach_to(&mut notification);
+        bench.step(Event::Vote { from: 1, notification });
+        assert_eq!(bench.last_vote().leader, candidate, "{condition:?}");
+    }
+}
+
+/// Otherwise that leader would seem able to lead, and a failed candidate would yield to it.
+#[test]
+fn the_status_offers_no_vote_to_a_leader_with_other_data() {
+    let mut bench = after_a_mismatch(with_failover);
+    for (sid, offers_vote) in [(1, false), (3, true)] {
+        let mut notification = Notification { zxid: 0, ..candidacy(sid) };
+        data_report::attach_failover_support(&mut notification);
+        bench.step(Event::Vote { from: sid, notification });
+        let status = PeerStatus::take_from(&mut bench.vote_to(sid)).expect("a status");
+        assert_eq!(!Abstention::is_total(status.log.1), offers_vote, "to server {sid}");
+    }
+}
+
+/// A learner whose tree differs from the leader's waits for such a report.
+#[test]
+fn a_follower_reports_its_tree_as_verified_up_to_what_it_could_compare() {
+    let reported = |bench: &mut Bench| {
+        let report = DataReport::take_from(&mut bench.vote_to(3)).expect("a report");
+        report.tree.expect("a follower's tree").last_verified
+    };
+    let mut bench = Bench::new(2, THREE);
+    let link = bench.follow();
+    bench.hear_snapshot(link, tree_with(FIRST, &["/a"]));
+    assert_eq!(reported(&mut bench), -1, "it has not synced yet");
+    bench.finish_sync(link);
+    assert_eq!(reported(&mut bench), FIRST);
+    bench.hear_commit(link, &record(FIRST + 1, 1, 1, Txn::Error(-101)));
+    assert_eq!(reported(&mut bench), FIRST, "a failed request has no digest");
+    bench.hear_commit(link, &record(FIRST + 2, 1, 2, create_txn("/b")));
+    assert_eq!(reported(&mut bench), FIRST + 2, "this leader has digests disabled");
 }
