@@ -1,11 +1,6 @@
 /* Preloaded, this replaces each fsync and fdatasync with a sleep of MICROSECONDS. */
-#include <stdlib.h>
 #include <sys/prctl.h>
 #include <unistd.h>
-
-#ifndef MICROSECONDS
-#define MICROSECONDS atoi(getenv("SYNC_MICROSECONDS"))
-#endif
 
 int fsync(int fd) {
   (void)fd;
