@@ -454,8 +454,9 @@ fn unresolved_divergence(leader: i64) -> String {
     Observation::Divergence.report();
     format!(
         "Data diverged from server {leader}: waiting for a quorum to agree on one history. If this \
-         repeats, start the members that are down, or run 'ironkeeper recover CONFIG' on the \
-         server whose data is correct"
+         repeats, start the members that are down. If that is impossible, stop all servers, run \
+         'ironkeeper recover CONFIG' on one whose data is correct, and start the others once it \
+         serves"
     )
 }
 
