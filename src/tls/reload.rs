@@ -219,8 +219,8 @@ impl<T> State<T> {
             self.hosts = check.hosts(&new.keys, &truststores);
             return Ok(None);
         };
-        // The files may have changed before the first check.
-        if self.has_passed.is_none() && check.verify(&self.stores.keys, &truststores).is_ok() {
+        // The files may have changed before the first check, or DNS may have failed during it.
+        if self.hosts.is_empty() && check.verify(&self.stores.keys, &truststores).is_ok() {
             self.hosts = check.hosts(&self.stores.keys, &truststores);
         }
         let old = check.verify_chains(&self.stores.keys, &truststores).ok();

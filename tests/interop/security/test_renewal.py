@@ -398,6 +398,20 @@ def test_a_renewal_does_not_make_an_election_wait_for_dns(lab, ca, network, name
     assert_survives_an_election(ensemble)
 
 
+@pytest.mark.long
+def test_a_wrong_host_is_held_back_if_dns_had_no_name_at_the_start(lab, ca, network, names):
+    file = keystore(ca, "old", "subjectAltName=DNS:zk1.test")
+    config = TLS_ONLY | {"fips-mode": "false", KEYS: file, TRUST: ca.pem}
+    ensemble = lab.ensemble([zk.OURS] * 3, config, network=network)
+    names.serve(ensemble, lab.directory)
+    server = with_metrics(ensemble[1]).start(wait=False)
+    # The expiry is reported once the server has checked its own certificate.
+    days_left(server)
+    names.names[server.host] = "zk1.test"
+    install(file, keystore(ca, "other-host"))
+    server.wait_logged(HELD_BACK)
+
+
 def test_each_direction_can_have_its_own_certificate_and_ca(lab, ca, long):
     private = new_ca(lab, "private")
     outgoing, outsider = keystore(private, "out", CLIENT_ONLY, days=100), keystore(ca, "outsider")
