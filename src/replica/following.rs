@@ -425,9 +425,9 @@ impl Replica {
         let following = self.role.following();
         let Some(mut tree) = following.snapshot.take() else { return };
         following.synced_config = tree.config().map(String::from);
+        following.matched_at = zxid;
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
-        tree.mark_verified();
         let discards_writes = self.discards_writes(&cx.db.tree, &tree);
         if !self.may_install(&tree, discards_writes, cx, out) {
             return;

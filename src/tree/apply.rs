@@ -98,8 +98,7 @@ impl DataTree {
         if let Some(digest) = &record.digest {
             self.compare_digest(record.header.zxid, digest);
         } else if !matches!(record.txn, Txn::Error(_)) {
-            // Its leader has digests disabled, so there is nothing more to wait for.
-            self.mark_verified();
+            self.history.last_verified = record.header.zxid;
         }
         applied
     }

@@ -203,9 +203,6 @@ impl TreeBuilder {
             tree.history.compare_awaited(tree.zxid_digest());
             let matches = digest.is_some_and(|d| d.digest == tree.digest());
             tree.history.knows_charset = matches && tree.has_non_ascii_paths();
-            if matches {
-                tree.mark_verified();
-            }
         }
         Ok(self.tree)
     }

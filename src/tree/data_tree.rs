@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::wire::{Acl, StatPersisted, counter_of, path as paths, perms};
+use crate::wire::{Acl, StatPersisted, path as paths, perms};
 
 use super::acl::{AclId, AclTable};
 use super::charsets::{CharsetOffsets, depends_on_charset};
@@ -446,18 +446,10 @@ impl DataTree {
         self.history.is_verified
     }
 
-    /// The last transaction at which the tree has matched its source, as far as digests can show;
-    /// or 0. A failed transaction shows nothing.
+    /// The last transaction whose digest has matched, or that was logged with digests disabled; or
+    /// 0. A failed transaction shows nothing, nor does a snapshot, which has the tree's own digest.
     pub(crate) fn last_verified(&self) -> i64 {
         self.history.last_verified
-    }
-
-    /// Call when the tree is as its source has sent it.
-    pub(crate) fn mark_verified(&mut self) {
-        // The start of an epoch is no transaction.
-        if counter_of(self.last_zxid) != 0 {
-            self.history.last_verified = self.last_zxid;
-        }
     }
 
     /// Whether a Java server's digest of this tree depends on its charset.

@@ -43,6 +43,8 @@ pub struct Following {
     pub(in crate::replica) snapshot: Option<Box<DataTree>>,
     /// The leader's digest at a zxid, to compare when the local tree reaches it.
     pub(in crate::replica) expected: Option<TreeState>,
+    /// The zxid at which the sync has shown the tree to be the master's, or 0.
+    pub(in crate::replica) matched_at: i64,
     /// The history before a TRUNC matches the leader's, or a Java leader sent no digest. Otherwise
     /// a TRUNC could destroy the last copy of a write.
     pub(in crate::replica) may_truncate: bool,
@@ -92,6 +94,7 @@ impl Following {
             forwarded: ForwardedRequests::default(),
             snapshot: None,
             expected: None,
+            matched_at: 0,
             may_truncate: true,
             observers: None,
             needs_reload: false,

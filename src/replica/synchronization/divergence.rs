@@ -10,7 +10,7 @@ use crate::replica::{Cx, Draining, Now, Outputs, Replica, Role};
 use crate::tree::{DataTree, Descent, ZxidDigest};
 use crate::wire::data_report::{Condition, VerifiedTree};
 use crate::wire::quorum::{QuorumPacket, TreeState};
-use crate::wire::{Reader, Record, TxnDigest, TxnRecord, epoch_of, follows, time_of};
+use crate::wire::{Reader, Record, TxnDigest, TxnRecord, counter_of, epoch_of, follows, time_of};
 
 /// How long a server that refuses to join waits before the next election, ms.
 const REJOIN_DELAY_MS: i64 = 10_000;
@@ -55,7 +55,12 @@ impl Replica {
             following.serves() && !self.divergence.mismatch.is_unresolved_with(following.leader);
         let compares = tree.known_digest().is_some()
             && !self.leadership().is_some_and(|it| self.divergence.cannot_compare(it));
-        compares.then(|| if agrees { verified(tree) } else { VerifiedTree::NOTHING })
+        let mut report = verified(tree);
+        // The start of an epoch is no transaction.
+        if counter_of(following.matched_at) != 0 {
+            report.last_verified = report.last_verified.max(following.matched_at);
+        }
+        compares.then_some(if agrees { report } else { VerifiedTree::NOTHING })
     }
 
     /// Compares the digest that the leader sent for a zxid with the local one, once the tree has
@@ -88,7 +93,10 @@ impl Replica {
         let mismatch =
             Mismatch { leader: following.leader, after: zxid, digest: Some(digest.digest) };
         match ours {
-            Some(ours) if ours == digest => self.divergence.agrees(),
+            Some(ours) if ours == digest => {
+                following.matched_at = zxid;
+                self.divergence.agrees();
+            }
             // A digest that may be Java's disproves no earlier mismatch.
             Some(ours) if !agrees && ours.version == digest.version => {
                 self.on_digest_mismatch(mismatch, false, tree, now, out);

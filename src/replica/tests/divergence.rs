@@ -1,11 +1,15 @@
 //! A learner whose history is not its leader's.
 
+use std::path::Path;
+
 use super::*;
+use crate::storage::mem_disk::MemDisk;
+use crate::storage::{Disk, SnapshotOptions, snap_store};
 use crate::wire::TxnDigest;
 use crate::wire::data_report::{self, Condition, DataReport};
 use crate::wire::election::Abstention;
 use crate::wire::peer_status::PeerStatus;
-use crate::wire::quorum::LeaderInfo;
+use crate::wire::quorum::{LeaderInfo, TreeState};
 
 fn sets_files_aside(bench: &Bench) -> bool {
     bench.log_commands().any(|it| matches!(it, LogCommand::ReplaceHistory { .. }))
@@ -161,8 +165,27 @@ fn after_a_mismatch(prepare: impl FnOnce(Replica, &mut DataTree) -> Replica) -> 
     bench.sync(link);
     let digest = Some(TxnDigest { version: 2, digest: 7 });
     bench.hear_commit(link, &TxnRecord { digest, ..record(FIRST, 1, 1, create_txn("/a")) });
-    bench.look_again(tree_with(FIRST, &["/a"]));
+    bench.look_again(from_snapshot(&tree_with(FIRST, &["/a"])));
     bench
+}
+
+/// Such a tree matches the digest in its file, which says nothing about the leader's.
+fn from_snapshot(tree: &DataTree) -> Box<DataTree> {
+    let (disk, dir) = (MemDisk::new(), Path::new("/snapshots"));
+    disk.create_dir_all(dir).unwrap();
+    snap_store::save(&disk, dir, &tree.freeze(), SnapshotOptions::default()).unwrap();
+    let files = snap_store::snapshots(&disk, dir).unwrap();
+    Box::new(snap_store::load(&disk, &files[0], TreeOptions::default()).unwrap())
+}
+
+/// The snapshot itself shows nothing: its tree could descend from this server's.
+#[test]
+fn a_snapshot_is_refused_from_a_leader_whose_digest_has_differed() {
+    let mut bench = after_a_mismatch(|replica, _| replica);
+    bench.wait(2_000);
+    let link = bench.follow();
+    bench.hear_snapshot(link, tree_with(FIRST, &["/a", "/b"]));
+    assert!(bench.has_closed(link) && !bench.has_znode("/b"));
 }
 
 /// A vote for itself with a longer log than that of [`after_a_mismatch`].
@@ -196,12 +219,30 @@ fn the_status_offers_no_vote_to_a_leader_with_other_data() {
 }
 
 /// A learner whose tree differs from the leader's waits for such a report.
+fn reported(bench: &mut Bench) -> i64 {
+    let report = DataReport::take_from(&mut bench.vote_to(3)).expect("a report");
+    report.tree.expect("a follower's tree").last_verified
+}
+
+#[test]
+fn a_follower_reports_its_tree_as_verified_by_a_diff_only_if_that_has_a_digest() {
+    let tree = tree_with(FIRST, &["/a"]);
+    let state = TreeState { zxid: FIRST, digest: TxnDigest { version: 2, digest: tree.digest() } };
+    for (data, verified) in [(None, 0), (Some(state.to_bytes().into()), FIRST)] {
+        let prepare = |replica, tree: &mut _| {
+            apply(tree, FIRST, &create_txn("/a"));
+            with_log(EPOCH, FIRST)(replica, tree)
+        };
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let link = bench.follow();
+        bench.hear(link, QuorumPacket { data, ..QuorumPacket::bare(packet::DIFF, FIRST) });
+        bench.finish_sync(link);
+        assert_eq!(reported(&mut bench), verified);
+    }
+}
+
 #[test]
 fn a_follower_reports_its_tree_as_verified_up_to_what_it_could_compare() {
-    let reported = |bench: &mut Bench| {
-        let report = DataReport::take_from(&mut bench.vote_to(3)).expect("a report");
-        report.tree.expect("a follower's tree").last_verified
-    };
     let mut bench = Bench::new(2, THREE);
     let link = bench.follow();
     bench.hear_snapshot(link, tree_with(FIRST, &["/a"]));
@@ -212,4 +253,96 @@ fn a_follower_reports_its_tree_as_verified_up_to_what_it_could_compare() {
     assert_eq!(reported(&mut bench), FIRST, "a failed request has no digest");
     bench.hear_commit(link, &record(FIRST + 2, 1, 2, create_txn("/b")));
     assert_eq!(reported(&mut bench), FIRST + 2, "this leader has digests disabled");
+}
+
+/// Server 2 has seen `/a` and `/b` committed, and connects to a new leader in this condition. Its
+/// first snapshot is still being written.
+fn with_next_leader(condition: Condition) -> (Bench, LinkId) {
+    let (mut bench, link) = follower(|_| {});
+    bench.hear_commit(link, &record(FIRST, 1, 1, create_txn("/a")));
+    bench.hear_commit(link, &record(FIRST + 1, 1, 2, create_txn("/b")));
+    bench.lose(link);
+    bench.log_done();
+    let link = follow_in(&mut bench, condition);
+    (bench, link)
+}
+
+/// Connects to server 1 in the next epoch, which no quorum has established yet.
+fn follow_in(bench: &mut Bench, condition: Condition) -> LinkId {
+    for (from, state) in [(1, ServerState::Leading), (3, ServerState::Following)] {
+        let mut notification = ballot(1, state, THREE);
+        let condition = if from == 1 { condition } else { Condition::Intact };
+        DataReport { condition, ..DataReport::default() }.attach_to(&mut notification);
+        bench.step(Event::Vote { from, notification });
+    }
+    let link = bench.connect_silently();
+    let version = PROTOCOL_VERSION.to_be_bytes();
+    bench.hear(link, QuorumPacket::new(packet::LEADERINFO, epoch_start(EPOCH + 1), version));
+    bench.log_done();
+    link
+}
+
+#[test]
+fn a_new_leaders_snapshot_must_not_end_before_a_committed_transaction() {
+    for (paths, is_refused) in [(&["/a", "/b"][..], false), (&["/a"][..], true)] {
+        let (mut bench, link) = with_next_leader(Condition::Intact);
+        bench.step(Event::SnapshotDone { zxid: 0 });
+        bench.hear_snapshot(link, tree_with(FIRST, paths));
+        assert_eq!((bench.has_closed(link), bench.has_znode("/b")), (is_refused, true));
+    }
+}
+
+#[test]
+fn committed_transactions_are_given_up_for_a_new_leader_only_if_the_operator_has_chosen_it() {
+    for (leader, own) in
+        [(Condition::Intact, Condition::Intact), (Condition::LossAccepted, Condition::Damaged)]
+    {
+        let (mut bench, link) = with_next_leader(leader);
+        bench.hear(link, QuorumPacket::bare(packet::TRUNC, FIRST));
+        assert_eq!((bench.has_closed(link), bench.condition()), (true, own));
+    }
+}
+
+#[test]
+fn a_tree_that_differs_again_is_given_up_for_a_new_leader_only_if_the_operator_has_chosen_it() {
+    let state = TreeState { zxid: FIRST, digest: TxnDigest { version: 2, digest: 7 } };
+    for (leader, own) in
+        [(Condition::Intact, Condition::Intact), (Condition::LossAccepted, Condition::Damaged)]
+    {
+        let mut bench = after_a_mismatch(|replica, _| replica);
+        bench.wait(2_000);
+        let link = follow_in(&mut bench, leader);
+        bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST, state.to_bytes()));
+        assert_eq!((bench.has_closed(link), bench.condition()), (true, own));
+    }
+}
+
+/// That snapshot would end up among the files of the new history.
+#[test]
+fn a_history_is_not_replaced_while_one_of_its_snapshots_is_being_written() {
+    for is_written in [false, true] {
+        let (mut bench, link) = with_next_leader(Condition::LossAccepted);
+        if is_written {
+            bench.step(Event::SnapshotDone { zxid: 0 });
+        }
+        bench.hear_snapshot(link, tree_with(FIRST, &["/x"]));
+        assert_eq!((sets_files_aside(&bench), bench.has_closed(link)), (is_written, !is_written));
+    }
+}
+
+/// A leader can take that digest from a transaction that Java has logged.
+#[test]
+fn a_digest_in_which_a_path_was_hashed_as_ascii_is_no_mismatch() {
+    for (hashed_as, is_mismatch) in [("/?", false), ("/x", true)] {
+        let prepare = |replica, tree: &mut _| {
+            apply(tree, FIRST, &create_txn("/ä"));
+            with_log(EPOCH, FIRST)(replica, tree)
+        };
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let link = bench.follow();
+        let digest = TxnDigest { version: 2, digest: tree_with(FIRST, &[hashed_as]).digest() };
+        let state = TreeState { zxid: FIRST, digest };
+        bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST, state.to_bytes()));
+        assert_eq!(bench.has_closed(link), is_mismatch);
+    }
 }
