@@ -129,11 +129,11 @@ impl Replica {
             if self.role_serves() && self.leadership().is_none() {
                 return self.on_own_mismatch(tree.last_zxid(), now, out);
             }
-            let may_be_charset = tree.has_non_ascii_paths() && !(is_ironkeeper && is_current);
-            // A transaction of an earlier epoch may have Java's digest. An IronKeeper leader sends
-            // its own with the sync, which `compare_with_leader` checks instead.
+            let may_be_charset = tree.has_non_ascii_paths() && !is_ironkeeper;
+            // A transaction of an earlier epoch may have Java's digest, or a diverged leader's.
+            // An IronKeeper leader sends its own with the sync, for `compare_with_leader`.
             if let Some(Leadership { leader, .. }) = self.leadership()
-                && !(may_be_charset && is_ironkeeper)
+                && (is_current || !is_ironkeeper)
             {
                 let mismatch = Mismatch { leader, after: tree.last_zxid() - 1, digest: None };
                 self.on_digest_mismatch(mismatch, may_be_charset, tree, now, out);

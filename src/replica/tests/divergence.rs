@@ -330,6 +330,31 @@ fn a_history_is_not_replaced_while_one_of_its_snapshots_is_being_written() {
     }
 }
 
+/// Its digest may be that of a diverged leader, which both servers have left.
+#[test]
+fn a_transaction_of_an_earlier_epoch_is_no_mismatch_with_a_leader_that_sends_its_own_digest() {
+    let prepare = |replica, tree: &mut _| {
+        apply(tree, FIRST, &create_txn("/a"));
+        with_log(EPOCH, FIRST)(replica, tree)
+    };
+    let own = tree_with(FIRST, &["/a", "/b"]).digest();
+    for (digest, is_mismatch) in [(own, false), (7, true)] {
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        bench.hear_of_leader(0);
+        let link = bench.connect_silently();
+        let (epoch_before, last_proposed) = (Some(EPOCH), Some(0));
+        let info = LeaderInfo { protocol_version: PROTOCOL_VERSION, epoch_before, last_proposed };
+        let next = epoch_start(EPOCH + 1);
+        bench.hear(link, QuorumPacket::new(packet::LEADERINFO, next, info.to_bytes()));
+        bench.log_done();
+        let state = TreeState { zxid: FIRST + 1, digest: TxnDigest { version: 2, digest } };
+        bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST + 1, state.to_bytes()));
+        let digest = Some(TxnDigest { version: 2, digest: 7 });
+        bench.hear_commit(link, &TxnRecord { digest, ..record(FIRST + 1, 1, 1, create_txn("/b")) });
+        assert_eq!(bench.has_closed(link), is_mismatch);
+    }
+}
+
 /// A leader can take that digest from a transaction that Java has logged.
 #[test]
 fn a_digest_in_which_a_path_was_hashed_as_ascii_is_no_mismatch() {
