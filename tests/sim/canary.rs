@@ -39,9 +39,9 @@ struct Original {
 /// How a server first got the wrong copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acquired {
-    /// From the simulator, or in a snapshot before a digest had shown this process a difference.
+    /// From the simulator, or in a snapshot before a digest had proved a difference.
     Unnoticed,
-    /// In a snapshot, although a digest had made the same process reload.
+    /// In a snapshot, although a digest had made it reload.
     AfterReload,
 }
 
@@ -54,8 +54,6 @@ pub struct Canary {
     pub ever_diverged: BTreeMap<usize, Acquired>,
     /// One of those has accepted learners meanwhile. They cannot know at once who is wrong.
     pub has_misled: bool,
-    /// How often a digest had made each server reload before its last start.
-    earlier_reloads: BTreeMap<usize, u64>,
 }
 
 impl Canary {
@@ -90,11 +88,6 @@ impl Canary {
         self.intact_digest(tree) != tree.digest()
     }
 
-    /// A server does not store that its leader's digest has differed.
-    pub fn server_starts(&mut self, s: usize) {
-        self.earlier_reloads.insert(s, trace::times_applied(s + 1, Rule::MismatchReload));
-    }
-
     pub fn observe(&mut self, s: usize, tree: &DataTree, accepts_learners: bool) {
         if self.is_diverged(tree) {
             self.ever_diverged.entry(s).or_insert_with(|| {
@@ -102,12 +95,11 @@ impl Canary {
                     return Acquired::Unnoticed;
                 }
                 assert!(self.has_misled, "server {} diverges by itself", s + 1);
-                let reloads = trace::times_applied(s + 1, Rule::MismatchReload);
-                if reloads > self.earlier_reloads.get(&s).copied().unwrap_or(0) {
+                let has_applied = |rule| trace::times_applied(s + 1, rule) > 0;
+                if has_applied(Rule::MismatchReload) {
                     return Acquired::AfterReload;
                 }
-                let is_hasty =
-                    reloads == 0 && trace::times_applied(s + 1, Rule::MismatchResync) > 0;
+                let is_hasty = has_applied(Rule::MismatchResync);
                 assert!(!is_hasty, "server {} resyncs at the first mismatch", s + 1);
                 Acquired::Unnoticed
             });

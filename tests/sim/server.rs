@@ -453,7 +453,6 @@ impl World {
         }
         trace::turn(self.now, s + 1);
         trace!(self.now, "[{}] starts", s + 1);
-        self.checks.canary.server_starts(s);
         let random = self.rng.next();
         let now = self.now;
         let Start { quorum, files } = self.read_config(s);
