@@ -284,7 +284,8 @@ impl DataDir<'_> {
             log::warn!("{}", member_state::ORDER_PENDING);
         }
         if !force_sync {
-            watermark.forget_log();
+            // No transaction is known to be durable.
+            watermark.zxid = 0;
         }
         match state.save(disk, layout).and_then(|()| watermark.save(disk, layout)) {
             // The old files are still valid, and the purge that follows may free disk space.

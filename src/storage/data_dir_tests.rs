@@ -20,6 +20,8 @@ struct Member {
     tree: DataTree,
     /// The time of its transactions, which distinguishes two histories.
     time: i64,
+    /// The start of its znodes' names. Unless it is ASCII, digests depend on the charset.
+    name: &'static str,
 }
 
 fn log_options() -> LogOptions {
@@ -30,7 +32,8 @@ impl Member {
     fn new() -> Self {
         let (disk, layout) = (MemDisk::new(), Layout::new("/d", None));
         let tree = DataTree::new(TreeOptions::default());
-        let member = Self { disk, layout, options: RecoveryOptions::default(), tree, time: 0 };
+        let options = RecoveryOptions::default();
+        let member = Self { disk, layout, options, tree, time: 0, name: "café" };
         assert_eq!(member.open(), (Condition::New, 0));
         member
     }
@@ -52,7 +55,7 @@ impl Member {
 
     /// Applies and encodes a create. `offset` is added to the digest, as an unknown charset would.
     fn create(&mut self, zxid: i64, offset: i64) -> Vec<u8> {
-        let (path, acl) = (format!("/café-{zxid}"), Vec::new().into());
+        let (path, acl) = (format!("/{}-{zxid}", self.name), Vec::new().into());
         let txn =
             Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 });
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: self.time, op: txn.op() };
@@ -124,6 +127,45 @@ fn with_own_log() -> Member {
     let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
     worker.execute(vec![append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
     member
+}
+
+/// A diverged leader's digests are wrong from the first transaction of its epoch.
+#[test]
+fn a_wrong_first_digest_of_an_epoch_is_no_gap_after_any_crash() {
+    let [first, second] = [1, 2].map(|epoch| epoch_start(epoch) + 1);
+    for force_sync in [true, false] {
+        for nth in 1.. {
+            let mut member = Member::new();
+            member.name = "ascii";
+            MemberState::default().save(&member.disk, &member.layout).unwrap();
+            let options = LogOptions { force_sync, ..log_options() };
+            let (disk, layout) = (member.disk.shared(), member.layout.clone());
+            let mut worker = LogWorker::new(disk, layout, options, SnapshotOptions::default(), 0);
+            let mut commands_of = |zxid, offset| {
+                let (epoch, txn) = (epoch_of(zxid), member.create(zxid, offset).into());
+                [
+                    LogCommand::SetAcceptedEpoch { epoch, token: 1 },
+                    LogCommand::SetCurrentEpoch { epoch, token: 2 },
+                    LogCommand::Append { zxid, txn },
+                    LogCommand::Flush(3),
+                ]
+            };
+            let (correct, wrong) = (commands_of(first, 0), commands_of(second, 7));
+            worker.execute(correct, &mut Vec::new()).unwrap();
+            member.disk.fail(nth, Fault::PowerCut);
+            let is_logged = worker.execute(wrong, &mut Vec::new()).is_ok();
+            member.disk.crash(Unsynced::Kept);
+            for start in 1..=2 {
+                let (recovered, _, state) = member.dir().open_member(force_sync).unwrap();
+                let case = format!("forceSync {force_sync}, operation {nth}, start {start}");
+                assert_eq!(state.condition, Condition::Intact, "{case}");
+                assert!(recovered.last_zxid == second || !is_logged, "{case}");
+            }
+            if is_logged {
+                break;
+            }
+        }
+    }
 }
 
 #[test]

@@ -240,10 +240,8 @@ impl LogWorker {
     }
 
     fn commit(&mut self, out: &mut Vec<LogEvent>) -> Result<()> {
+        self.watermark.sync_boundary()?;
         let begins_file = self.log.begins_file();
-        if begins_file {
-            self.watermark.before_new_log()?;
-        }
         let committed = self.log.commit()?;
         match self.log.take_new_log() {
             Some(log) if self.defers_records && self.has_record => self.unrecorded = Some(log),

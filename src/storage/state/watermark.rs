@@ -5,8 +5,9 @@
 //!
 //! Invariant: the file never claims more than is durable. It is raised after the log is synced and
 //! lowered, durably, before the log is truncated. A stale value is therefore valid, and a commit
-//! does not have to wait for a second fsync. An epoch boundary between two log files is the
-//! exception: it is durable for as long as the later file exists.
+//! does not have to wait for a second fsync. An epoch boundary is the exception: it is durable
+//! before the transaction that follows it, even with `forceSync=no`. Without it, a replay would
+//! take a diverged leader's first digest for a sign of missing transactions.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -80,12 +81,6 @@ impl Watermark {
         self.boundaries.get(&epoch_of(next)).map(|predecessor| last < *predecessor)
     }
 
-    /// Drops all claims about the log. The epoch stays, since it is durable even with
-    /// `forceSync=no`.
-    pub(in crate::storage) fn forget_log(&mut self) {
-        *self = Self { current_epoch: self.current_epoch, ..Self::default() };
-    }
-
     /// Records that `next` is the first transaction of its epoch, and follows `last`.
     pub(in crate::storage) fn add_boundary(&mut self, last: i64, next: i64) {
         self.boundaries.insert(epoch_of(next), last);
@@ -145,26 +140,25 @@ impl WatermarkWriter {
 
     /// Records that `next` is appended after `last`.
     pub fn appended(&mut self, last: i64, next: i64) {
-        if self.force_sync && epoch_of(last) != epoch_of(next) {
+        if epoch_of(last) != epoch_of(next) {
             self.mark.add_boundary(last, next);
             self.has_new_boundary = true;
         }
     }
 
-    /// Call before a log file is created. If that file begins an epoch, its zxids will not show
-    /// where the previous file ended.
-    pub fn before_new_log(&mut self) -> Result<()> {
+    /// Makes a new boundary durable. Call before the appended transactions are written.
+    pub fn sync_boundary(&mut self) -> Result<()> {
         if self.has_new_boundary { self.write(true) } else { Ok(()) }
     }
 
     /// Records that the history ends at `zxid` and is durable. `sync` is set for each new log or
     /// snapshot, so that the loss of a whole file is detected even after a power failure.
     pub fn raise(&mut self, zxid: i64, sync: bool) -> Result<()> {
+        self.mark.boundaries.retain(|epoch, _| *epoch <= epoch_of(zxid));
         if !self.force_sync {
             return Ok(());
         }
         self.mark.zxid = zxid;
-        self.mark.boundaries.retain(|epoch, _| *epoch <= epoch_of(zxid));
         self.write(sync)
     }
 
