@@ -46,6 +46,12 @@ def generations(backup):
     return [(int(n), link) for n, link in re.findall(r"generation (\d+) (\w+)", manifest)]
 
 
+def logs(backup):
+    """Unlike rglob, os.walk tolerates a generation that expires meanwhile."""
+    paths = (Path(parent, name) for parent, _, names in os.walk(backup) for name in names)
+    return {path for path in paths if path.name.startswith("log.")}
+
+
 def test_no_failure_of_a_member_or_of_the_backup_leaves_a_gap(lab):
     cluster, backup = Cluster(lab, tls=True, flags=FLAGS).start(), lab.directory / "backup"
     cluster.run("backup", backup)
@@ -156,12 +162,12 @@ def test_generations_follow_each_other_and_expire_but_not_under_a_reader(lab):
             zk.wait_for("its lock", lambda: re.search(waiting, Path("/proc/locks").read_text()))
             fcntl.flock(reader, fcntl.LOCK_SH)
             assert real.wait(30) == 0, real.communicate()
-        before = set(backup.rglob("log.*"))
+        before = logs(backup)
         for number in range(5):
             mark(cluster, follower, f"/while-read-{number}")
-        assert before <= set(backup.rglob("log.*"))
+        assert before <= logs(backup)
         os.close(reader)
-        zk.wait_for("the postponed expiry", lambda: not before & set(backup.rglob("log.*")))
+        zk.wait_for("the postponed expiry", lambda: not before & logs(backup))
         acknowledged = loads.acknowledged()
         mark(cluster, follower, "/last")
         follower.stop()
