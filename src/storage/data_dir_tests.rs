@@ -129,43 +129,74 @@ fn with_own_log() -> Member {
     member
 }
 
+/// The commands that join an epoch and log its first transaction. `offset` is added to its digest.
+fn joining(member: &mut Member, epoch: i64, offset: i64) -> [LogCommand; 4] {
+    let zxid = epoch_start(epoch) + 1;
+    [
+        LogCommand::SetAcceptedEpoch { epoch, token: 1 },
+        LogCommand::SetCurrentEpoch { epoch, token: 2 },
+        LogCommand::Append { zxid, txn: member.create(zxid, offset).into() },
+        LogCommand::Flush(3),
+    ]
+}
+
+/// A running member with ASCII paths, whose open log has the first transaction of epoch 1.
+fn running(force_sync: bool) -> (Member, LogWorker) {
+    let mut member = Member { name: "ascii", ..Member::new() };
+    MemberState::default().save(&member.disk, &member.layout).unwrap();
+    let (disk, layout) = (member.disk.shared(), member.layout.clone());
+    let options = LogOptions { force_sync, ..log_options() };
+    let mut worker = LogWorker::new(disk, layout, options, SnapshotOptions::default(), 0);
+    worker.execute(joining(&mut member, 1, 0), &mut Vec::new()).unwrap();
+    (member, worker)
+}
+
 /// A diverged leader's digests are wrong from the first transaction of its epoch.
 #[test]
 fn a_wrong_first_digest_of_an_epoch_is_no_gap_after_any_crash() {
-    let [first, second] = [1, 2].map(|epoch| epoch_start(epoch) + 1);
-    for force_sync in [true, false] {
+    for (force_sync, is_in_diff) in [(true, false), (true, true), (false, false), (false, true)] {
         for nth in 1.. {
-            let mut member = Member::new();
-            member.name = "ascii";
-            MemberState::default().save(&member.disk, &member.layout).unwrap();
-            let options = LogOptions { force_sync, ..log_options() };
-            let (disk, layout) = (member.disk.shared(), member.layout.clone());
-            let mut worker = LogWorker::new(disk, layout, options, SnapshotOptions::default(), 0);
-            let mut commands_of = |zxid, offset| {
-                let (epoch, txn) = (epoch_of(zxid), member.create(zxid, offset).into());
-                [
-                    LogCommand::SetAcceptedEpoch { epoch, token: 1 },
-                    LogCommand::SetCurrentEpoch { epoch, token: 2 },
-                    LogCommand::Append { zxid, txn },
-                    LogCommand::Flush(3),
-                ]
-            };
-            let (correct, wrong) = (commands_of(first, 0), commands_of(second, 7));
-            worker.execute(correct, &mut Vec::new()).unwrap();
+            let (mut member, mut worker) = running(force_sync);
+            let mut commands = joining(&mut member, 2, 7);
+            if is_in_diff {
+                commands.swap(1, 2);
+            }
             member.disk.fail(nth, Fault::PowerCut);
-            let is_logged = worker.execute(wrong, &mut Vec::new()).is_ok();
+            let is_logged = worker.execute(commands, &mut Vec::new()).is_ok();
             member.disk.crash(Unsynced::Kept);
             for start in 1..=2 {
                 let (recovered, _, state) = member.dir().open_member(force_sync).unwrap();
-                let case = format!("forceSync {force_sync}, operation {nth}, start {start}");
+                let case = format!("{force_sync}, {is_in_diff}, operation {nth}, start {start}");
                 assert_eq!(state.condition, Condition::Intact, "{case}");
-                assert!(recovered.last_zxid == second || !is_logged, "{case}");
+                assert!(recovered.last_zxid == 0x2_0000_0001 || !is_logged, "{case}");
             }
             if is_logged {
                 break;
             }
         }
     }
+}
+
+#[test]
+fn the_first_write_of_an_epoch_waits_for_one_fsync() {
+    let (mut member, mut worker) = running(true);
+    let [accepted, current, append, flush] = joining(&mut member, 2, 0);
+    worker.execute([accepted, current], &mut Vec::new()).unwrap();
+    let before = member.disk.syncs();
+    worker.execute([append, flush], &mut Vec::new()).unwrap();
+    assert_eq!(member.disk.syncs() - before, 1);
+    member.disk.crash(Unsynced::Lost);
+    let watermark = Watermark::load(&member.disk, &member.layout).unwrap();
+    assert_eq!(watermark.has_gap(0x1_0000_0001, 0x2_0000_0001), Some(false));
+}
+
+#[test]
+fn elections_without_writes_do_not_displace_an_epoch_boundary() {
+    let (member, mut worker) = running(true);
+    let elections = (2..100).map(|epoch| LogCommand::SetCurrentEpoch { epoch, token: 1 });
+    worker.execute(elections, &mut Vec::new()).unwrap();
+    let watermark = Watermark::load(&member.disk, &member.layout).unwrap();
+    assert_eq!(watermark.has_gap(0, 0x1_0000_0001), Some(false));
 }
 
 #[test]

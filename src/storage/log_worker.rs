@@ -24,7 +24,7 @@ use super::state::watermark::WatermarkWriter;
 use super::state::{Mode, epoch_floor, last_log};
 use super::txnlog::{Committed, LogOptions, TxnLog};
 use crate::tree::FrozenTree;
-use crate::wire::counter_of;
+use crate::wire::{counter_of, epoch_start};
 
 /// Names a point in the order of commands; whoever gave it knows what waits for it.
 pub type Token = u64;
@@ -182,7 +182,7 @@ impl LogWorker {
         if self.log.waiting() + txn.len() as u64 > BATCH_LIMIT {
             self.commit(out)?;
         }
-        self.watermark.appended(self.log.last_zxid(), zxid);
+        self.watermark.continues(self.log.last_zxid(), zxid);
         self.log.append(zxid, txn);
         Ok(())
     }
@@ -214,8 +214,7 @@ impl LogWorker {
                 token
             }
             LogCommand::SetCurrentEpoch { epoch, token } => {
-                epoch::update(&*disk, &self.log.overlap, &snap_dir, epoch::CURRENT, epoch)?;
-                self.watermark.raise_epoch(&*disk, &self.layout, epoch)?;
+                self.set_current_epoch(epoch)?;
                 token
             }
             LogCommand::InstallSnapshot { tree, token } => {
@@ -237,6 +236,15 @@ impl LogWorker {
         self.unrecorded = None;
         out.push(LogEvent::Durable(token));
         Ok(())
+    }
+
+    /// Syncs the epoch's boundary too, so that its first transaction waits for only one fsync.
+    fn set_current_epoch(&mut self, epoch: i64) -> Result<()> {
+        let (disk, overlap, dir) = (&*self.disk, &self.log.overlap, self.layout.snap_dir());
+        self.watermark.continues(self.log.last_zxid(), epoch_start(epoch) + 1);
+        let update = || epoch::update(disk, overlap, &dir, epoch::CURRENT, epoch);
+        overlap.run(update, || self.watermark.sync_boundary())?;
+        self.watermark.raise_epoch(disk, &self.layout, epoch)
     }
 
     fn commit(&mut self, out: &mut Vec<LogEvent>) -> Result<()> {

@@ -138,9 +138,12 @@ impl WatermarkWriter {
         self.file.is_some()
     }
 
-    /// Records that `next` is appended after `last`.
-    pub fn appended(&mut self, last: i64, next: i64) {
-        if epoch_of(last) != epoch_of(next) {
+    /// Records that the log, which ends at `last`, continues with `next`.
+    pub fn continues(&mut self, last: i64, next: i64) {
+        let boundaries = &mut self.mark.boundaries;
+        if epoch_of(last) < epoch_of(next) && boundaries.get(&epoch_of(next)) != Some(&last) {
+            // Epochs without transactions must not displace the others.
+            boundaries.retain(|epoch, _| *epoch <= epoch_of(last));
             self.mark.add_boundary(last, next);
             self.has_new_boundary = true;
         }
