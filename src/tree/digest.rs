@@ -82,6 +82,7 @@ pub(crate) fn digest_after_stat_change(
     digest ^ i64::from(!crc(!0, &[&difference]))
 }
 
+#[inline]
 fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
     let mut bytes = [0; 60];
     let longs = [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime];
