@@ -32,7 +32,8 @@ def contents(directory):
 
 def renew(secret, copy):
     """Returns the script's first message."""
-    (copy.parent / "ironkeeper").symlink_to(zk.binary())
+    if not (program := copy.parent / "ironkeeper").exists():
+        program.symlink_to(zk.binary())
     command = zk.with_death_signal(["bash", SCRIPT, secret, copy, "localhost"])
     env = {"PATH": f"{copy.parent}:{os.environ['PATH']}"}
     output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
@@ -63,10 +64,22 @@ def test_a_renewed_certificate_replaces_the_keystore(authority):
     assert (authority / "copy.pem").read_text() == "".join(contents(secret)[:2])
 
 
-def test_a_ca_may_be_renewed_with_the_same_key(authority):
-    secret, copy = issue(authority, "secret"), issue(authority, "copy")
-    key = ("-key", authority / "ca.key")
+def with_renewed_ca(authority):
+    secret, key = issue(authority, "secret"), ("-key", authority / "ca.key")
     run("openssl", "x509", "-in", authority.pem, *key, "-days", 90, "-out", secret / "ca.crt")
+    return secret
+
+
+def test_an_image_whose_check_accepts_self_signed_certificates_needs_the_same_ca(authority):
+    program = authority / "ironkeeper"
+    version = "[ $1 != version ] || exec echo 'IronKeeper 0.8.0, with TLS'"
+    program.write_text(f'#!/bin/sh\n{version}\nexec {zk.binary()} "$@"\n')
+    program.chmod(0o755)
+    assert_rejected(authority, with_renewed_ca(authority), "ca.crt has changed")
+
+
+def test_a_ca_may_be_renewed_with_the_same_key(authority):
+    secret, copy = with_renewed_ca(authority), issue(authority, "copy")
     assert contents(secret)[2] != contents(copy)[2]
     assert renew(secret, copy) == f"Certificate renewed from {secret}\n"
     assert contents(copy)[:2] == contents(secret)[:2]
