@@ -39,7 +39,7 @@ struct Original {
 /// How a server first got the wrong copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acquired {
-    /// From the simulator, or in a snapshot before a digest had proved a difference.
+    /// From the simulator, or in a snapshot before a digest had shown this process a difference.
     Unnoticed,
     /// In a snapshot, although a digest had made it reload.
     AfterReload,
@@ -54,6 +54,8 @@ pub struct Canary {
     pub ever_diverged: BTreeMap<usize, Acquired>,
     /// One of those has accepted learners meanwhile. They cannot know at once who is wrong.
     pub has_misled: bool,
+    /// How often a digest had made each server reload before its last start with intact files.
+    earlier_reloads: BTreeMap<usize, u64>,
 }
 
 impl Canary {
@@ -88,6 +90,12 @@ impl Canary {
         self.intact_digest(tree) != tree.digest()
     }
 
+    /// A limit of the manual: a restarted follower does not know that its leader's digest has
+    /// differed. That excuses no server that takes the difference for damage to its own files.
+    pub fn starts_intact(&mut self, s: usize) {
+        self.earlier_reloads.insert(s, trace::times_applied(s + 1, Rule::MismatchReload));
+    }
+
     pub fn observe(&mut self, s: usize, tree: &DataTree, accepts_learners: bool) {
         if self.is_diverged(tree) {
             self.ever_diverged.entry(s).or_insert_with(|| {
@@ -95,12 +103,13 @@ impl Canary {
                     return Acquired::Unnoticed;
                 }
                 assert!(self.has_misled, "server {} diverges by itself", s + 1);
-                let has_applied = |rule| trace::times_applied(s + 1, rule) > 0;
-                if has_applied(Rule::MismatchReload) {
+                let times = |rule| trace::times_applied(s + 1, rule);
+                let earlier = self.earlier_reloads.get(&s).copied().unwrap_or(0);
+                if times(Rule::MismatchReload) > earlier {
                     return Acquired::AfterReload;
                 }
-                let is_hasty = has_applied(Rule::MismatchResync);
-                assert!(!is_hasty, "server {} resyncs at the first mismatch", s + 1);
+                let has_resynced = times(Rule::MismatchResync) > 0;
+                assert!(!has_resynced, "server {} resyncs from a diverged leader", s + 1);
                 Acquired::Unnoticed
             });
             self.has_misled |= accepts_learners;

@@ -464,6 +464,9 @@ impl World {
         self.checks.recovered(s, last, boot.current_epoch, &tree);
         self.coverage.restarts += u64::from(server.inc > 0);
         self.coverage.started_recovering += u64::from(state.is_recovering());
+        if !state.is_recovering() {
+            self.checks.canary.starts_intact(s);
+        }
         server.inc += 1;
         self.bounds.iter_mut().for_each(|bounds| bounds.server_restarted(s));
         let mut policy = SnapshotPolicy::new(server.snap_count, 0, random);
