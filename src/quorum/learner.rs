@@ -213,6 +213,8 @@ pub struct LearnerCore {
     /// link breaks now (ZOOKEEPER-3642, 5094).
     tree_in_doubt: bool,
     has_snapshot_begun: bool,
+    /// The leader's tree at the end of its DIFF, if that came with two digests.
+    state_after_diff: Option<TreeState>,
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
     deadlines: Deadlines,
@@ -256,6 +258,7 @@ impl LearnerCore {
             epoch_durable: false,
             tree_in_doubt: false,
             has_snapshot_begun: false,
+            state_after_diff: None,
             heard: now,
             deadlines: Deadlines::default(),
             rejected_epoch: None,
@@ -475,6 +478,10 @@ impl LearnerCore {
 
     // ---- synchronisation -------------------------------------------------------------------
 
+    pub(crate) fn state_after_diff(&self) -> Option<TreeState> {
+        self.state_after_diff
+    }
+
     fn on_sync_start(
         &mut self,
         packet: &QuorumPacket,
@@ -483,13 +490,17 @@ impl LearnerCore {
         if self.log.needs_snapshot && packet.kind != packet::SNAP {
             return Err(format!("asked for SNAP, got {}", packet::name(packet.kind)));
         }
+        let mut states = Reader::new(packet.payload());
         if packet.kind != packet::SNAP
-            && let Ok(state) = packet.decode()
+            && let Ok(state) = states.record()
         {
             out.push(LearnerOutput::Compare(state));
         }
         match packet.kind {
-            packet::DIFF => self.committed = self.log.last_logged,
+            packet::DIFF => {
+                self.committed = self.log.last_logged;
+                self.state_after_diff = states.record().ok();
+            }
             packet::TRUNC if !self.kept.is_empty() => {
                 self.committed = packet.zxid;
                 let committed = self.kept.partition_point(|p| p.zxid() <= packet.zxid);

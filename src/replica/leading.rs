@@ -424,9 +424,9 @@ impl Replica {
     }
 }
 
-/// The digest to send with DIFF or TRUNC, by which the learner checks that it has the same history.
-/// It is that of the last common transaction or, if that is no longer known, of the last one that
-/// is sent. A Java learner gets none.
+/// The digests to send with DIFF or TRUNC, by which the learner checks that it has the same
+/// history: those of the last common transaction and of the last one that is sent, where they are
+/// known. A Java learner gets none.
 fn state_to_compare(
     (peer, disk): (LearnerLog, Option<OnDisk>),
     plan: SyncPlan,
@@ -450,8 +450,9 @@ fn state_to_compare(
     };
     let last = unapplied.last().map_or(tree.last_zxid(), |(zxid, _)| *zxid);
     let state = |zxid| digest_at(zxid).map(|digest| TreeState { zxid, digest });
-    let state = state(begins_at).or_else(|| state(last)).filter(|_| peer.undoes);
-    state.map(|state| state.to_bytes().into())
+    let states = [begins_at, last].into_iter().filter_map(state);
+    let bytes = Vec::from_iter(states.flat_map(|state| state.to_bytes()));
+    (peer.undoes && !bytes.is_empty()).then(|| bytes.into())
 }
 
 impl Role {

@@ -790,8 +790,7 @@ impl World {
             let is_ready = |it: &Client| it.conn.is_none() || it.session != 0 && it.is_idle();
             is_ready(&world.clients[c]) || world.run(deadline, |w| is_ready(&w.clients[c]))
         };
-        self.clients.push(Client::new());
-        self.client_connect(c, s);
+        self.client_connects_to(s);
         if wait_for_reply(self) {
             let acl = Some(Acl::open_unsafe());
             let request = CreateRequest { path: path.into(), data: None, acl, flags: 0 };
@@ -805,6 +804,12 @@ impl World {
         self.clients[c].conn.into_iter().for_each(|serial| self.client_hangs_up(serial));
         self.clients.pop();
         is_created
+    }
+
+    /// Adds a client, which asks this server for a session.
+    pub fn client_connects_to(&mut self, s: usize) {
+        self.clients.push(Client::new());
+        self.client_connect(self.clients.len() - 1, s);
     }
 
     /// A client's connection breaks.

@@ -223,6 +223,11 @@ impl World {
             .expect("a working disk");
     }
 
+    fn take_snapshot(&self, s: usize) {
+        let process = self.servers[s].process.as_ref().expect("a running server");
+        self.save_snapshot(s, &process.db.read().tree);
+    }
+
     fn corrupt_snapshot(&mut self, s: usize, corruption: Corruption) -> bool {
         let server = &self.servers[s];
         let Some(file) = self.snapshots_of(s).into_iter().next() else { return false };
@@ -369,6 +374,33 @@ fn a_contradicting_snapshot_does_not_replace_the_copy_of_a_quorum() {
     assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
 }
 
+/// After a restart from a snapshot, a leader cannot tell which digests in its log were wrong.
+#[test]
+fn two_intact_servers_agree_although_both_have_logged_a_wrong_digest() {
+    let (mut world, leader) = three_voters(0, |knobs| {
+        (knobs.snap_count, knobs.log_limit, knobs.size_factor) = (1_000_000, 0, 0.0);
+        knobs.has_ascii_paths = true;
+    });
+    let (behind, ahead) = ((leader + 1) % 3, (leader + 2) % 3);
+    world.wait(SECOND);
+    world.busy = false;
+    world.wait(SECOND);
+    assert!(world.diverge(leader, Cause::Memory, Corruption::WrongData));
+    world.take_snapshot(leader);
+    // Without acknowledgements nothing is committed, so the followers only log the wrong digests.
+    world.blocked.extend([(0, behind, leader), (0, ahead, leader)]);
+    for follower in [behind, ahead] {
+        world.client_connects_to(leader);
+        world.wait(20 * MS);
+        world.crash(follower, Unsynced::Kept);
+    }
+    world.start(ahead);
+    world.take_snapshot(ahead);
+    world.crash(ahead, Unsynced::Kept);
+    world.busy = true;
+    assert_eq!(world.recover_from_divergence(), Outcome::Repaired);
+}
+
 #[test]
 fn a_diverged_follower_resyncs_without_any_write() {
     let (mut world, leader) = three_voters(0, |knobs| knobs.snap_count = 8);
@@ -387,8 +419,7 @@ fn a_diverged_follower_resyncs_despite_non_ascii_paths() {
     world.wait(SECOND);
     // The snapshot has only ASCII paths, so its digest shows no charset.
     let follower = (leader + 1) % 3;
-    let process = world.servers[follower].process.as_ref().expect("a running server");
-    world.save_snapshot(follower, &process.db.read().tree);
+    world.take_snapshot(follower);
     world.create_for_certain("/caf\u{e9}");
     world.busy = false;
     world.wait(SECOND);

@@ -76,16 +76,16 @@ impl Replica {
         let last = tree.last_zxid();
         let reached = |state: &mut TreeState| state.zxid <= last;
         let Some(TreeState { zxid, digest }) = following.expected.take_if(reached) else { return };
+        let logged = self.commits.recent().digest_at(zxid);
         let ours = match tree.known_digest() {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
-            _ => self.commits.recent().digest_at(zxid).filter(|_| tree.trusts_logged_digest(zxid)),
+            _ => logged.filter(|_| tree.trusts_logged_digest(zxid)),
         };
         // Java can compute another digest for non-ASCII paths. The leader sends such a digest if it
         // takes it from a transaction that Java has logged.
         let is_of_java = || {
             tree.has_java_digest(digest.digest)
-                || tree.may_have_unknown_charset()
-                    && self.commits.recent().digest_at(zxid) == Some(digest)
+                || tree.may_have_unknown_charset() && logged == Some(digest)
         };
         let agrees =
             ours == Some(digest) || zxid == last && tree.has_non_ascii_paths() && is_of_java();
@@ -99,7 +99,14 @@ impl Replica {
             }
             // A digest that may be Java's disproves no earlier mismatch.
             Some(ours) if !agrees && ours.version == digest.version => {
-                self.on_digest_mismatch(mismatch, false, tree, now, out);
+                // A digest that both have logged may be that of an earlier, diverged leader. The
+                // histories then meet, and the digest at the end of the DIFF decides.
+                let after_diff = following.core.as_ref().and_then(|core| core.state_after_diff());
+                following.expected =
+                    after_diff.filter(|it| it.zxid > zxid && logged == Some(digest));
+                if following.expected.is_none() {
+                    self.on_digest_mismatch(mismatch, false, tree, now, out);
+                }
             }
             _ => {}
         }

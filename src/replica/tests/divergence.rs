@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::pipeline::history::CommittedTxn;
 use crate::storage::mem_disk::MemDisk;
 use crate::storage::{Disk, SnapshotOptions, snap_store};
 use crate::wire::TxnDigest;
@@ -330,6 +331,18 @@ fn a_history_is_not_replaced_while_one_of_its_snapshots_is_being_written() {
     }
 }
 
+/// Connects to an IronKeeper leader of the next epoch.
+fn hear_leader_info(bench: &mut Bench) -> LinkId {
+    bench.hear_of_leader(0);
+    let link = bench.connect_silently();
+    let (epoch_before, last_proposed) = (Some(EPOCH), Some(0));
+    let info = LeaderInfo { protocol_version: PROTOCOL_VERSION, epoch_before, last_proposed };
+    let next = epoch_start(EPOCH + 1);
+    bench.hear(link, QuorumPacket::new(packet::LEADERINFO, next, info.to_bytes()));
+    bench.log_done();
+    link
+}
+
 /// Its digest may be that of a diverged leader, which both servers have left.
 #[test]
 fn a_transaction_of_an_earlier_epoch_is_no_mismatch_with_a_leader_that_sends_its_own_digest() {
@@ -340,18 +353,42 @@ fn a_transaction_of_an_earlier_epoch_is_no_mismatch_with_a_leader_that_sends_its
     let own = tree_with(FIRST, &["/a", "/b"]).digest();
     for (digest, is_mismatch) in [(own, false), (7, true)] {
         let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
-        bench.hear_of_leader(0);
-        let link = bench.connect_silently();
-        let (epoch_before, last_proposed) = (Some(EPOCH), Some(0));
-        let info = LeaderInfo { protocol_version: PROTOCOL_VERSION, epoch_before, last_proposed };
-        let next = epoch_start(EPOCH + 1);
-        bench.hear(link, QuorumPacket::new(packet::LEADERINFO, next, info.to_bytes()));
-        bench.log_done();
+        let link = hear_leader_info(&mut bench);
         let state = TreeState { zxid: FIRST + 1, digest: TxnDigest { version: 2, digest } };
         bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST + 1, state.to_bytes()));
         let digest = Some(TxnDigest { version: 2, digest: 7 });
         bench.hear_commit(link, &TxnRecord { digest, ..record(FIRST + 1, 1, 1, create_txn("/b")) });
         assert_eq!(bench.has_closed(link), is_mismatch);
+    }
+}
+
+#[test]
+fn after_a_digest_that_both_have_logged_the_end_of_the_diff_decides() {
+    let wrong = |digest| Some(TxnDigest { version: 2, digest });
+    let own = tree_with(FIRST, &["/a", "/b"]).digest();
+    // The leader's digests before and after its DIFF, and when this server finds a mismatch.
+    for (digests, leaves) in
+        [([7, own], [false, false]), ([7, 9], [false, true]), ([8, own], [true, true])]
+    {
+        let logged = TxnRecord { digest: wrong(7), ..record(FIRST, 1, 1, create_txn("/a")) };
+        let prepare = |mut replica: Replica, tree: &mut _| {
+            let mut recent = CommittedLog::new(500);
+            recent.push(CommittedTxn { zxid: FIRST, bytes: logged.to_bytes().into() });
+            let mut loaded = tree_with(FIRST, &["/a"]);
+            loaded.set_last_zxid(FIRST);
+            replica.commits.replace_tree(loaded.into(), recent);
+            with_log(EPOCH, FIRST)(replica, tree)
+        };
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let link = hear_leader_info(&mut bench);
+        let states = [FIRST, FIRST + 1].into_iter().zip(digests).flat_map(|(zxid, digest)| {
+            TreeState { zxid, digest: TxnDigest { version: 2, digest } }.to_bytes()
+        });
+        bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST + 1, Vec::from_iter(states)));
+        assert_eq!(bench.has_closed(link), leaves[0], "{digests:?}");
+        let next = TxnRecord { digest: wrong(9), ..record(FIRST + 1, 1, 1, create_txn("/b")) };
+        bench.hear_commit(link, &next);
+        assert_eq!(bench.has_closed(link), leaves[1], "{digests:?}");
     }
 }
 
