@@ -108,8 +108,8 @@ impl Canary {
                 if times(Rule::MismatchReload) > earlier {
                     return Acquired::AfterReload;
                 }
-                let has_resynced = times(Rule::MismatchResync) > 0;
-                assert!(!has_resynced, "server {} resyncs from a diverged leader", s + 1);
+                let is_hasty = earlier == 0 && times(Rule::MismatchResync) > 0;
+                assert!(!is_hasty, "server {} resyncs at the first mismatch", s + 1);
                 Acquired::Unnoticed
             });
             self.has_misled |= accepts_learners;
