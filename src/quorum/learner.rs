@@ -213,8 +213,8 @@ pub struct LearnerCore {
     /// link breaks now (ZOOKEEPER-3642, 5094).
     tree_in_doubt: bool,
     has_snapshot_begun: bool,
-    /// The leader's tree at the end of its DIFF, if that came with two digests.
-    state_after_diff: Option<TreeState>,
+    /// The second digest of a DIFF: that of the sender's tree, never one from its log.
+    masters_tree: Option<TreeState>,
     heard: i64,
     /// What it adds to `initLimit` is added to each timeout before UPTODATE.
     deadlines: Deadlines,
@@ -258,7 +258,7 @@ impl LearnerCore {
             epoch_durable: false,
             tree_in_doubt: false,
             has_snapshot_begun: false,
-            state_after_diff: None,
+            masters_tree: None,
             heard: now,
             deadlines: Deadlines::default(),
             rejected_epoch: None,
@@ -478,8 +478,8 @@ impl LearnerCore {
 
     // ---- synchronisation -------------------------------------------------------------------
 
-    pub(crate) fn state_after_diff(&self) -> Option<TreeState> {
-        self.state_after_diff
+    pub(crate) fn masters_tree(&self) -> Option<TreeState> {
+        self.masters_tree
     }
 
     fn on_sync_start(
@@ -499,7 +499,7 @@ impl LearnerCore {
         match packet.kind {
             packet::DIFF => {
                 self.committed = self.log.last_logged;
-                self.state_after_diff = states.record().ok();
+                self.masters_tree = states.record().ok();
             }
             packet::TRUNC if !self.kept.is_empty() => {
                 self.committed = packet.zxid;

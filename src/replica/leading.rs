@@ -425,8 +425,9 @@ impl Replica {
 }
 
 /// The digests to send with DIFF or TRUNC, by which the learner checks that it has the same
-/// history: those of the last common transaction and of the last one that is sent, where they are
-/// known. A Java learner gets none.
+/// history. The first is that of the last common transaction or, if that is no longer known, of the
+/// last one that is sent. It may come from the log, so the tree's own follows. A Java learner gets
+/// none.
 fn state_to_compare(
     (peer, disk): (LearnerLog, Option<OnDisk>),
     plan: SyncPlan,
@@ -434,14 +435,17 @@ fn state_to_compare(
     unapplied: &[(i64, Arc<[u8]>)],
     tree: &DataTree,
 ) -> Option<Arc<[u8]>> {
+    let own = tree.known_digest().map(|d| TreeState {
+        zxid: d.zxid,
+        digest: TxnDigest { version: d.version, digest: d.digest },
+    });
     let digest_at = |zxid| {
-        let known = tree.known_digest().filter(|digest| digest.zxid == zxid);
         let behind = unapplied.iter().rev().filter(|(at, _)| *at <= zxid);
         let txns = behind.map(|(_, txn)| &**txn).chain(ring.back_from(zxid));
         let logged = digest_after(txns)
             .or_else(|| disk.filter(|disk| disk.floor == zxid)?.digest)
             .filter(|_| tree.trusts_logged_digest(zxid));
-        known.map(|d| TxnDigest { version: d.version, digest: d.digest }).or(logged)
+        own.filter(|own| own.zxid == zxid).map(|own| own.digest).or(logged)
     };
     let begins_at = match plan {
         SyncPlan::Diff { .. } => peer.last,
@@ -450,9 +454,8 @@ fn state_to_compare(
     };
     let last = unapplied.last().map_or(tree.last_zxid(), |(zxid, _)| *zxid);
     let state = |zxid| digest_at(zxid).map(|digest| TreeState { zxid, digest });
-    let states = [begins_at, last].into_iter().filter_map(state);
-    let bytes = Vec::from_iter(states.flat_map(|state| state.to_bytes()));
-    (peer.undoes && !bytes.is_empty()).then(|| bytes.into())
+    let first = state(begins_at).or_else(|| state(last)).filter(|_| peer.undoes)?;
+    Some([first].into_iter().chain(own).flat_map(|state| state.to_bytes()).collect())
 }
 
 impl Role {

@@ -75,17 +75,19 @@ impl Replica {
         let Role::Following(following) = &mut self.role else { return };
         let last = tree.last_zxid();
         let reached = |state: &mut TreeState| state.zxid <= last;
-        let Some(TreeState { zxid, digest }) = following.expected.take_if(reached) else { return };
+        let Some(state) = following.expected.take_if(reached) else { return };
+        let TreeState { zxid, digest } = state;
         let logged = self.commits.recent().digest_at(zxid);
         let ours = match tree.known_digest() {
             Some(d) if zxid == last => Some(TxnDigest { version: d.version, digest: d.digest }),
             _ => logged.filter(|_| tree.trusts_logged_digest(zxid)),
         };
-        // Java can compute another digest for non-ASCII paths. The leader sends such a digest if it
-        // takes it from a transaction that Java has logged.
+        // A digest that the leader takes from its log may be a diverged leader's, or Java's for
+        // non-ASCII paths. If the local log has it too, the histories meet.
+        let masters_tree = following.core.as_ref().and_then(|core| core.masters_tree());
+        let is_from_log = logged == Some(digest) && masters_tree != Some(state);
         let is_of_java = || {
-            tree.has_java_digest(digest.digest)
-                || tree.may_have_unknown_charset() && logged == Some(digest)
+            tree.has_java_digest(digest.digest) || tree.may_have_unknown_charset() && is_from_log
         };
         let agrees =
             ours == Some(digest) || zxid == last && tree.has_non_ascii_paths() && is_of_java();
@@ -97,16 +99,12 @@ impl Replica {
                 following.matched_at = zxid;
                 self.divergence.agrees();
             }
+            Some(_) if is_from_log && masters_tree.is_some_and(|it| it.zxid > zxid) => {
+                following.expected = masters_tree;
+            }
             // A digest that may be Java's disproves no earlier mismatch.
             Some(ours) if !agrees && ours.version == digest.version => {
-                // A digest that both have logged may be that of an earlier, diverged leader. The
-                // histories then meet, and the digest at the end of the DIFF decides.
-                let after_diff = following.core.as_ref().and_then(|core| core.state_after_diff());
-                following.expected =
-                    after_diff.filter(|it| it.zxid > zxid && logged == Some(digest));
-                if following.expected.is_none() {
-                    self.on_digest_mismatch(mismatch, false, tree, now, out);
-                }
+                self.on_digest_mismatch(mismatch, false, tree, now, out);
             }
             _ => {}
         }

@@ -362,10 +362,11 @@ fn a_transaction_of_an_earlier_epoch_is_no_mismatch_with_a_leader_that_sends_its
     }
 }
 
+/// The DIFF has the first non-ASCII path, with which a logged digest could be Java's.
 #[test]
 fn after_a_digest_that_both_have_logged_the_end_of_the_diff_decides() {
     let wrong = |digest| Some(TxnDigest { version: 2, digest });
-    let own = tree_with(FIRST, &["/a", "/b"]).digest();
+    let own = tree_with(FIRST, &["/a", "/caf\u{e9}"]).digest();
     // The leader's digests before and after its DIFF, and when this server finds a mismatch.
     for (digests, leaves) in
         [([7, own], [false, false]), ([7, 9], [false, true]), ([8, own], [true, true])]
@@ -386,7 +387,8 @@ fn after_a_digest_that_both_have_logged_the_end_of_the_diff_decides() {
         });
         bench.hear(link, QuorumPacket::new(packet::DIFF, FIRST + 1, Vec::from_iter(states)));
         assert_eq!(bench.has_closed(link), leaves[0], "{digests:?}");
-        let next = TxnRecord { digest: wrong(9), ..record(FIRST + 1, 1, 1, create_txn("/b")) };
+        let next =
+            TxnRecord { digest: wrong(9), ..record(FIRST + 1, 1, 1, create_txn("/caf\u{e9}")) };
         bench.hear_commit(link, &next);
         assert_eq!(bench.has_closed(link), leaves[1], "{digests:?}");
     }
