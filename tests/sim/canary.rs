@@ -3,7 +3,7 @@
 //! No client uses this znode. A tree's digest is a sum over its znodes, so the other checks can
 //! leave this one out, and still apply to all the rest of a diverged tree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ironkeeper::replica::internals::{self, Rule};
 use ironkeeper::tree::DataTree;
@@ -39,7 +39,7 @@ struct Original {
 /// How a server first got the wrong copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acquired {
-    /// From the simulator, or in a snapshot before a digest had shown this process a difference.
+    /// From the simulator, or in a snapshot from a server with which this process had no mismatch.
     Unnoticed,
     /// In a snapshot, although a digest had made it reload.
     AfterReload,
@@ -52,8 +52,8 @@ pub struct Canary {
     pub victim: Option<usize>,
     /// The servers that have ever had the wrong copy in memory.
     pub ever_diverged: BTreeMap<usize, Acquired>,
-    /// One of those has accepted learners meanwhile. They cannot know at once who is wrong.
-    pub has_misled: bool,
+    /// Those that have accepted learners meanwhile, which cannot know at once who is wrong.
+    diverged_masters: BTreeSet<usize>,
     /// How often a digest had made each server reload before its last start with intact files.
     earlier_reloads: BTreeMap<usize, u64>,
 }
@@ -102,23 +102,24 @@ impl Canary {
                 if self.victim == Some(s) {
                     return Acquired::Unnoticed;
                 }
-                assert!(self.has_misled, "server {} diverges by itself", s + 1);
+                assert!(!self.diverged_masters.is_empty(), "server {} diverges by itself", s + 1);
                 let times = |rule| trace::times_applied(s + 1, rule);
                 let earlier = self.earlier_reloads.get(&s).copied().unwrap_or(0);
-                if times(Rule::MismatchReload) > earlier {
+                // A mismatch with one leader says nothing about another one's snapshot.
+                if times(Rule::MismatchReload) > earlier && self.diverged_masters.len() == 1 {
                     return Acquired::AfterReload;
                 }
-                let is_hasty = earlier == 0 && times(Rule::MismatchResync) > 0;
+                let is_hasty = times(Rule::MismatchReload) == 0 && times(Rule::MismatchResync) > 0;
                 assert!(!is_hasty, "server {} resyncs at the first mismatch", s + 1);
                 Acquired::Unnoticed
             });
-            self.has_misled |= accepts_learners;
+            self.diverged_masters.extend(accepts_learners.then_some(s));
         }
     }
 
     /// Whether this server has a reason to report a divergence.
     pub fn may_alarm(&self, s: usize) -> bool {
-        self.victim == Some(s) || self.has_misled
+        self.victim == Some(s) || !self.diverged_masters.is_empty()
     }
 
     /// A transaction that reuses the zxid of the znode's creation, if the tree has reached that.
