@@ -377,7 +377,7 @@ fn after_a_digest_that_both_have_logged_the_end_of_the_diff_decides() {
             recent.push(CommittedTxn { zxid: FIRST, bytes: logged.to_bytes().into() });
             let mut loaded = tree_with(FIRST, &["/a"]);
             loaded.set_last_zxid(FIRST);
-            replica.commits.replace_tree(loaded.into(), recent);
+            replica.commits.replace_tree(loaded, recent);
             with_log(EPOCH, FIRST)(replica, tree)
         };
         let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
