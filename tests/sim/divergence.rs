@@ -412,8 +412,8 @@ fn a_diverged_follower_resyncs_without_any_write() {
     assert!(world.run(world.now + 2 * SECOND, World::all_serve_the_canary));
 }
 
-#[test]
-fn a_diverged_follower_resyncs_despite_non_ascii_paths() {
+/// An idle ensemble with a non-ASCII path, and the follower whose tree and snapshot are wrong.
+fn follower_diverged_after_a_non_ascii_path() -> (World, usize) {
     let (mut world, leader) =
         three_voters(0, |knobs| (knobs.snap_count, knobs.has_ascii_paths) = (1_000_000, true));
     world.wait(SECOND);
@@ -426,11 +426,27 @@ fn a_diverged_follower_resyncs_despite_non_ascii_paths() {
     // A restart would write another snapshot.
     assert!(world.diverge(follower, Cause::Memory, Corruption::WrongData));
     assert!(world.corrupt_snapshot(follower, Corruption::WrongData));
+    (world, follower)
+}
+
+#[test]
+fn a_diverged_follower_resyncs_despite_non_ascii_paths() {
+    let (mut world, _) = follower_diverged_after_a_non_ascii_path();
     for write in 0..3 {
         world.wait(SECOND);
         world.create_for_certain(&format!("/write-{write}"));
     }
     assert!(world.run(world.now + 2 * SECOND, World::all_serve_the_canary));
+}
+
+/// Each DIFF then begins with a digest from the log, which could be Java's.
+#[test]
+fn a_diverged_follower_resyncs_despite_non_ascii_paths_and_continuous_writes() {
+    let (mut world, follower) = follower_diverged_after_a_non_ascii_path();
+    // The follower misses some writes during each reload.
+    world.servers[follower].slow_disk = (200 * MS, u64::MAX);
+    world.busy = true;
+    assert!(world.run(world.now + 10 * SECOND, World::all_serve_the_canary));
 }
 
 #[test]
