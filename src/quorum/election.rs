@@ -160,6 +160,9 @@ pub struct Election {
     received: BTreeMap<i64, Ballot>,
     /// What servers say that have settled, in any round: how a joiner finds a standing ensemble.
     settled: BTreeMap<i64, Ballot>,
+    /// The leader and round of this server's vote, if that leader has a quorum already: see
+    /// [`Election::count_own_vote_for`].
+    own_winner: Option<(i64, i64)>,
     /// What was answered last, by link: their vote, ours, and when.
     answered: BTreeMap<i64, (Vote, Vote, u64)>,
     /// Ms between repetitions of our vote, doubling.
@@ -188,6 +191,7 @@ impl Election {
             passed_over: 0,
             received: BTreeMap::new(),
             settled: BTreeMap::new(),
+            own_winner: None,
             answered: BTreeMap::new(),
             interval: settings.min_interval,
             repeat_at: 0,
@@ -364,6 +368,20 @@ impl Election {
         }
     }
 
+    /// Whether this server is voting for another one: for the leader in `n`, in the same round.
+    pub(crate) fn votes_like(&self, n: &Notification) -> bool {
+        self.is_looking()
+            && n.leader != self.settings.sid
+            && (n.leader, n.election_epoch) == (self.vote.leader, self.vote.round)
+    }
+
+    /// Counts this server as a supporter of the leader in `n` until its next round. Call only if it
+    /// has voted like `n`, and a quorum has connected to that leader. Supporters that needed this
+    /// server's vote are no quorum without it, so it could not follow otherwise.
+    pub(crate) fn count_own_vote_for(&mut self, n: &Notification) {
+        self.own_winner = Some((n.leader, n.election_epoch));
+    }
+
     fn is_looking(&self) -> bool {
         self.state == Some(ServerState::Looking)
     }
@@ -394,6 +412,7 @@ impl Election {
         self.state = Some(ServerState::Looking);
         self.received.clear();
         self.settled.clear();
+        self.own_winner = None;
         self.interval = self.settings.min_interval;
         // A broken peer may have sent the greatest round there is; it must not break us.
         let next = self.vote.round.saturating_add(1);
@@ -696,7 +715,10 @@ impl Election {
         } else {
             ballots.get(&leader).is_some_and(|ballot| ballot.state == ServerState::Leading)
         };
-        let supporters = self.supporters(ballots, claim);
+        let mut supporters = self.supporters(ballots, claim);
+        if self.own_winner == Some((leader, claim.vote.round)) {
+            supporters.insert(self.settings.sid);
+        }
         // Whoever has established its epoch says so in its vote. That of a leadership that failed
         // may be kept, but is no sign that a quorum has the leader's data: so it does not count in
         // later rounds.

@@ -59,6 +59,11 @@ impl ElectionState {
         self.election.as_ref().is_some_and(|election| election.has_withdrawn(from, vote))
     }
 
+    /// See [`Election::votes_like`].
+    pub fn votes_like(&self, vote: &Notification) -> bool {
+        self.election.as_ref().is_some_and(|election| election.votes_like(vote))
+    }
+
     /// See [`Election::compare_voters`].
     fn compare_voters(&self, vote: &Notification) -> Voters {
         self.election.as_ref().map_or(Voters::Same, |election| election.compare_voters(vote))

@@ -109,7 +109,7 @@ impl Replica {
             && self.log.last_zxid() == 0
         {
             let with_data = peer_with_data(&peer, vote, reason, cx.now.mono);
-            self.update_recovery(|recovery| recovery.reached(from, with_data), cx, out);
+            self.on_peer_reached(from, with_data, vote, cx, out);
         }
         let is_looking = vote.state == ServerState::Looking;
         if let Some(tracker) = self.identity.as_mut().filter(|_| is_vote) {
@@ -138,6 +138,26 @@ impl Replica {
             self.repeat_vote_to(from, cx, out);
         }
         Admission::Rejected
+    }
+
+    /// On an empty server, records what `vote` says about its sender. If the sender has a leader,
+    /// this server may have to withdraw its vote. It can still follow that leader if the vote was
+    /// for it.
+    fn on_peer_reached(
+        &mut self,
+        from: i64,
+        peer: Option<PeerWithData>,
+        vote: &Notification,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let has_leader = peer.is_some_and(|it| it.may_have_leader);
+        let is_own_winner = has_leader && self.election.votes_like(vote);
+        self.update_recovery(|recovery| recovery.reached(from, peer), cx, out);
+        // After the update, since a withdrawal begins a new round.
+        if is_own_winner {
+            self.with_election(cx, out, |election, _, _| election.count_own_vote_for(vote));
+        }
     }
 
     fn is_empty(&self, own: &Identity) -> bool {

@@ -85,6 +85,36 @@ fn a_data_report_counts_only_if_it_is_from_another_server() {
     }
 }
 
+/// An empty server votes at once if it first hears from a Java server, and withdraws that vote when
+/// it finds the ensemble. The vote must then not give a mere candidate its quorum.
+#[test]
+fn a_withdrawn_vote_counts_only_for_its_own_winner_once_that_has_a_quorum() {
+    for (candidate, round, awaits_quorum, follows) in
+        [(3, 1, false, true), (3, 1, true, false), (3, 5, false, false), (1, 1, false, false)]
+    {
+        let state = in_condition(Condition::New);
+        let prepare = |it: Replica, tree: &mut _| with_identity(it.with_member_state(state), tree);
+        let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
+        let leader =
+            Identity { ensemble: Some(ENSEMBLE), receiver_address: None, ..bench.identity_of(3) };
+        let vote = |leader, state| Notification {
+            zxid: FIRST,
+            peer_epoch: EPOCH,
+            ..ballot(leader, state, THREE)
+        };
+        bench.step(Event::Vote { from: 1, notification: vote(candidate, ServerState::Looking) });
+
+        let mut notification =
+            Notification { election_epoch: round, ..vote(3, ServerState::Leading) };
+        leader.attach_to(&mut notification);
+        let awaits_quorum = Some(awaits_quorum);
+        DataReport { zxid: FIRST, awaits_quorum, ..DataReport::default() }
+            .attach_to(&mut notification);
+        bench.step(Event::Vote { from: 3, notification });
+        assert_eq!(bench.dials(), follows, "{candidate} {round} {awaits_quorum:?}");
+    }
+}
+
 /// Two servers on one host differ only in their ports.
 #[test]
 fn data_that_has_served_on_another_port_is_a_copy() {

@@ -75,6 +75,30 @@ fn a_voter_with_a_slow_disk_is_added_while_another_is_dead() {
     });
 }
 
+/// A follower restarts first, and needs the new voter's vote. The two then have a leader before the
+/// new voter has that leader's answer.
+#[test]
+fn a_distant_new_voter_follows_the_leader_that_its_vote_has_elected() {
+    for distance in [20 * MS, 150 * MS] {
+        run(PLAIN, None, |it| {
+            let (lines, leader) = (Lines::of(&[1, 2, 3, 4]), it.leader().expect("a leader"));
+            let [follower, dead] = without(&it.hosts(), &[leader])[..] else { unreachable!() };
+            it.kill(&[dead]);
+            it.check(&[follower, leader]);
+            // Of equal logs, that of the highest ID wins.
+            let (first, winner) = (follower.min(leader), follower.max(leader));
+            it.world.knobs.environment.delays.insert((winner - 1, 3), distance);
+            it.stop(&[first]);
+            it.configure(&[first, 4], &lines);
+            it.start(&[first, 4]);
+            it.check(&[first, winner, 4]);
+            it.restart_with(&lines, winner, &[first, winner, 4]);
+            it.configure(&[dead], &lines);
+            it.serve(&[dead]);
+        });
+    }
+}
+
 #[test]
 fn a_standalone_run_before_temporary_peers_loses_no_write() {
     run(PLAIN, None, |it| fail_back_from(it, &[Lines::standalone(3), Lines::of(&[3, 4, 5])], None));
