@@ -30,6 +30,13 @@ pub(crate) struct PeerWithData {
     pub heard_at: i64,
 }
 
+impl PeerWithData {
+    /// Whether the peer may have a leader under server lines that lack this server.
+    pub fn may_serve_apart(&self) -> bool {
+        !self.lists_us && self.may_have_leader
+    }
+}
+
 impl Recovery {
     /// Records whether the server at the listed address of `sid` has an ensemble's data.
     pub fn reached(&mut self, sid: i64, peer: Option<PeerWithData>) {
@@ -80,7 +87,7 @@ impl Recovery {
         };
         let is_recent = |time: i64| self.reviewed_at < time + ANSWER_MS;
         let may_serve_apart = |sid: i64| match self.peers_with_data.get(&sid) {
-            Some(peer) => !peer.lists_us && peer.may_have_leader && is_recent(peer.heard_at),
+            Some(peer) => peer.may_serve_apart() && is_recent(peer.heard_at),
             None if sid == self.my_id || self.peers.contains_key(&sid) => false,
             // This voter has not answered yet, perhaps only because it is further away than the
             // others.

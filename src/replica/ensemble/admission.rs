@@ -140,9 +140,9 @@ impl Replica {
         Admission::Rejected
     }
 
-    /// On an empty server, records what `vote` says about its sender. If the sender has a leader,
-    /// this server may have to withdraw its vote. It can still follow that leader if the vote was
-    /// for it.
+    /// On an empty server, records what `vote` says about its sender. If the sender has a leader
+    /// and no line for this server, this server withdraws its vote. It can still follow that leader
+    /// if the vote was for it.
     fn on_peer_reached(
         &mut self,
         from: i64,
@@ -151,8 +151,8 @@ impl Replica {
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
-        let has_leader = peer.is_some_and(|it| it.may_have_leader);
-        let is_own_winner = has_leader && self.election.votes_like(vote);
+        let may_serve_apart = peer.is_some_and(|it| it.may_serve_apart());
+        let is_own_winner = may_serve_apart && self.election.votes_like(vote);
         self.update_recovery(|recovery| recovery.reached(from, peer), cx, out);
         // After the update, since a withdrawal begins a new round.
         if is_own_winner {
