@@ -25,16 +25,7 @@ from harness.production.site import SECURITY
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600), pytest.mark.usefixtures("only_ours")]
 
 # The wrong results of a release that this program corrects: patterns of differences, with reasons.
-CORRECTED = {
-    "0.8.0": [
-        # With required logins, it probed every member with the password, and warned of that.
-        "*: no longer sends the password to *",
-        "*ironkeeper member *: no longer writes to standard error",
-        "*ironkeeper leader *: no longer writes to standard error",
-        # It did not announce a million counter steps.
-        "A busy lock: * --dry-run *: now writes to standard error",
-    ],
-}
+CORRECTED: dict[str, list[str]] = {}
 RUNS = 3
 COMMANDS = Path(__file__).with_name("commands.txt")
 GUIDE = "conf/docs/guide"

@@ -36,6 +36,7 @@ RELEASES = (
     Release("d1524a5", "0.6.0", format=7),
     Release("79fedd4", "0.7.0", format=8),
     Release("e709f87", "0.8.0", format=9),
+    Release("7346922", "0.9.0", format=10),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.
