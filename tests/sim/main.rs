@@ -14,6 +14,7 @@
 //! `SIM_FROM=7000000000 …`                       rounds with clients that move
 //! `SIM_FROM=8000000000 …`                       rounds that begin with a sole voter
 //! `SIM_FROM=9000000000 …`                       data that diverges silently (`divergence.rs`)
+//! `SIM_TRACES=dir …`                            saves every trace, to compare two commits
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
 //! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
@@ -172,6 +173,15 @@ fn explain(seed: u64, error: &str) -> String {
     )
 }
 
+/// A change that keeps the server's behaviour also keeps the files in `SIM_TRACES`.
+fn saving_trace<T>(seed: u64, run: impl FnOnce() -> T) -> T {
+    let Ok(dir) = std::env::var("SIM_TRACES") else { return run() };
+    trace::start();
+    let result = run();
+    std::fs::write(format!("{dir}/{seed}"), trace::take().join("\n")).expect("a directory");
+    result
+}
+
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
@@ -309,7 +319,7 @@ fn run_in_parallel(from: u64, count: u64) -> (Coverage, Vec<Failure>) {
                         return;
                     }
                     let begun = Instant::now();
-                    let result = history(seed, |_| {});
+                    let result = saving_trace(seed, || history(seed, |_| {}));
                     if std::env::var("SIM_TIMES").is_ok() {
                         println!("seed {seed}: {:.2} s", begun.elapsed().as_secs_f64());
                     }
