@@ -521,7 +521,7 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
 }
 
 fn closed_client_port(context: &AdminContext) -> Option<String> {
-    let address = context.status.client_listeners()?.unbound()?;
+    let address = context.client_listeners.unbound()?;
     Some(format!(
         "Client port closed: this server cannot bind to {address}, and keeps trying. Free that \
          port, or use reconfig to choose another"

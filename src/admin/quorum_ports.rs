@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn only_a_voter_tests_and_only_reachable_successors() {
-        let words = CommandLine::sort(&["2181".into(), "/d".into()], &[]);
+        let words =
+            CommandLine { rest: vec!["2181".into(), "/d".into()], ..CommandLine::default() };
         let mut config = config_read_by(&words, &|_| Err(ErrorKind::NotFound.into())).unwrap();
         config.observer_master_port = 6;
         let voters: String = (1..=6).map(|id| format!("server.{id}=h:{id}:1{id}\n")).collect();

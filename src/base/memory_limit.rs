@@ -6,6 +6,8 @@
 const MB: usize = 1 << 20;
 /// For the program, its stacks and its fixed buffers.
 const RESERVED: usize = 16 * MB;
+/// Bytes of transactions that may wait for this server's own log before it is behind.
+pub const LOG_BACKLOG: usize = 128 * MB;
 
 /// All sizes are in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +18,7 @@ pub struct MemoryLimit {
 
 impl MemoryLimit {
     /// Leaves only the upper bounds of the queues.
-    pub(crate) const NONE: Self = Self::configured(usize::MAX);
+    pub const NONE: Self = Self::configured(usize::MAX);
 
     /// A limit that the operator has set.
     pub(crate) const fn configured(total: usize) -> Self {
@@ -24,7 +26,7 @@ impl MemoryLimit {
     }
 
     /// The limit of the cgroup or the host.
-    pub(crate) fn detected(total: usize) -> Self {
+    pub fn detected(total: usize) -> Self {
         Self { total, is_configured: false }
     }
 
@@ -72,7 +74,7 @@ impl MemoryLimit {
     }
 
     /// The largest data tree that is kept whole while its replacement is loaded.
-    pub(crate) fn outgoing_data(self) -> usize {
+    pub fn outgoing_data(self) -> usize {
         3 * self.margin()
     }
 
@@ -88,7 +90,7 @@ impl MemoryLimit {
 
     /// Transactions that wait for the log.
     pub(crate) fn log_queue(self) -> usize {
-        (self.total / 64).min(128 * MB)
+        (self.total / 64).min(LOG_BACKLOG)
     }
 
     /// The encoded children of large znodes.

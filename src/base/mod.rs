@@ -18,7 +18,7 @@ pub(crate) mod log_level;
 pub(crate) mod log_limiter;
 pub mod mailbox;
 pub(crate) mod memory_gauge;
-pub(crate) mod memory_limit;
+pub mod memory_limit;
 pub mod metrics;
 pub(crate) mod percent;
 pub(crate) mod random;

@@ -4,7 +4,6 @@
 use std::io;
 use std::path::Path;
 
-use super::launch::CommandLine;
 use super::*;
 
 const TLS: &str = "secureClientPort=2281\n";
@@ -20,7 +19,10 @@ fn load(lines: &str, flags: &str, files: &[(&str, &str)]) -> Result<Config, Conf
         let found = all.find(|(name, _)| Path::new(name) == path);
         found.map(|(_, text)| text.into()).ok_or(io::ErrorKind::NotFound.into())
     };
-    load::config_read_by(&CommandLine::sort(&["/zoo.cfg".into()], &[flags]), &read)
+    let variable = |name: &str| if name == "JVMFLAGS" { flags.into() } else { String::new() };
+    let (words, errors) = load::options_in(&["/zoo.cfg".into()], &["JVMFLAGS"], &variable);
+    assert!(errors.is_empty(), "{errors:?}");
+    load::config_read_by(&words, &read)
 }
 
 #[track_caller]

@@ -25,7 +25,12 @@ pub fn run(
     let count = |path: &str, bytes| metrics.read_per_namespace.open().add_to_namespace(path, bytes);
     while let Ok((ReadJob { mut state, conn, session, ids, xid, op, body }, peer)) = jobs.recv() {
         state.set_checkpoint(yield_cpu);
-        let view = ReadView { state: &state, auth: &shared.auth, count: &count };
+        let view = ReadView {
+            state: &state,
+            auth: &shared.auth,
+            limits: shared.multi_read_limits,
+            count: &count,
+        };
         let mut reply = Vec::new();
         let viewer = Viewer { conn, session, ids: &ids };
         let splice = view.answer_sharing(&viewer, xid, op, &body, &mut reply).unwrap_or_else(|e| {

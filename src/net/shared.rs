@@ -14,6 +14,7 @@ use super::view::ServerView;
 use crate::auth::{AuthSchemes, EnforceAuth};
 use crate::base::mailbox;
 use crate::base::metrics::ServerMetrics;
+use crate::config::MultiReadLimits;
 use crate::pipeline::IoEvent;
 use crate::pipeline::throttle::{self, BlueThrottle, SessionKind};
 use crate::tree::Db;
@@ -27,6 +28,7 @@ pub struct Shared {
     pub options: Options,
     pub db: Arc<Db>,
     pub auth: Arc<AuthSchemes>,
+    pub multi_read_limits: MultiReadLimits,
     pub enforce: Option<EnforceAuth>,
     pub view: Arc<ServerView>,
     /// One for each I/O thread.

@@ -211,8 +211,6 @@ impl RequestLimits {
     }
 }
 
-/// Bytes of transactions that may wait for this server's own log before it is behind.
-pub const LOG_BACKLOG: usize = 128 << 20;
 /// What a transaction takes besides its bytes.
 const TXN_OVERHEAD: usize = 128;
 
@@ -227,7 +225,7 @@ pub struct LogBacklog {
 }
 
 impl LogBacklog {
-    /// `most`: [`LOG_BACKLOG`], or less under a memory limit.
+    /// `most`: `LOG_BACKLOG`, or less under a memory limit.
     pub fn new(most: usize) -> Self {
         Self { bytes: 0, most }
     }
@@ -252,6 +250,7 @@ impl LogBacklog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::memory_limit::LOG_BACKLOG;
 
     #[test]
     fn a_log_is_behind_by_the_bytes_or_the_number_of_what_waits() {

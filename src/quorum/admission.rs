@@ -18,7 +18,7 @@ pub struct Identities {
 }
 
 impl Identities {
-    pub(crate) fn for_peer(&self, sid: i64) -> Identity {
+    pub fn for_peer(&self, sid: i64) -> Identity {
         let receiver_address = self.addresses.get(&sid).copied();
         let receiver_instance = receiver_address.and_then(|it| self.instances.get(&it).copied());
         Identity { receiver_address, receiver_instance, ..self.own }
@@ -27,7 +27,7 @@ impl Identities {
 
 /// What a peer may do, and why it may not do more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub enum Verdict {
     /// Its votes and its membership count.
     Accept,
     /// Its vote does not count, but nothing shows that it is another server than it claims.
@@ -39,7 +39,7 @@ pub(crate) enum Verdict {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reason {
+pub enum Reason {
     /// This server has no line for the peer.
     Unlisted,
     /// The line that was dialled has another server ID than the peer's `myid`.

@@ -11,7 +11,7 @@ use super::outputs::reuse;
 use super::persistence::epochs::EpochTracker;
 use super::report::count_latency;
 use super::requests::forwarded::{Revalidator, SyncSender};
-use super::{Command, Cx, Following, LinkEvent, Now, Outputs, Replica, Role};
+use super::{Cx, Following, LinkEvent, Now, Output, Outputs, Replica, Role};
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::Work;
 use crate::pipeline::history::CommittedLog;
@@ -64,7 +64,7 @@ impl Replica {
         let following = self.role.following();
         let link = following.link;
         if let Some((_, addresses)) = following.dial.take_if(|(at, _)| *at <= cx.now.mono) {
-            out.commands.push(Command::ConnectLeader { link, addresses });
+            out.commands.push(Output::ConnectLeader { link, addresses });
         }
     }
 
@@ -323,7 +323,7 @@ impl Replica {
             }
             Some(SyncSender::Barrier(session, conn)) => {
                 following.forwarded.pending.end_barrier(session, conn, &mut self.commits);
-                self.connections.end_barrier(session, conn);
+                self.connections.end_barrier(session, conn, out);
             }
             Some(SyncSender::Hold) => self.hold.iter_mut().for_each(|h| h.is_confirmed = true),
             None => {}

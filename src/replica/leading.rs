@@ -5,12 +5,13 @@ pub(super) mod state;
 
 use std::sync::Arc;
 
+use super::events::OracleQuery;
 use super::outputs::{close_learner, reuse};
 use super::persistence::epochs::EpochTracker;
 use super::requests::clients::path_of;
 use super::sessions::expiry::Expiry;
 use super::{
-    Command, Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica, Role, Sequencer,
+    Cx, Leading, LearnerPort, LinkCommand, LinkEvent, Output, Outputs, Replica, Role, Sequencer,
 };
 use crate::base::buffer_pool;
 use crate::pipeline::commit::Origin;
@@ -63,7 +64,7 @@ impl Replica {
         let leading = Leading::new(core, cores_out, mine.current_epoch, cx.now.mono);
         self.role = Role::Leading(Box::new(leading));
         self.metrics.proposal_sizes.reset();
-        out.commands.push(Command::ListenForLearners(Some(LearnerPort::Quorum)));
+        out.commands.push(Output::ListenForLearners(Some(LearnerPort::Quorum)));
         self.report_role("", "discovery", out);
     }
 
@@ -158,8 +159,6 @@ impl Replica {
             let Role::Leading(leading) = &mut self.role else { return };
             let ended = leading.core.ends_sync(link, &packet);
             let acked = (packet.kind == packet::ACK).then_some(packet.zxid);
-            leading.revalidator_has_barrier =
-                packet.kind == packet::REVALIDATE && SessionTouch::has_barrier(&packet);
             leading.core.packet(link, packet, cx.now.mono, &mut leading.out);
             acked.into_iter().for_each(|zxid| leading.count_ack(link, zxid, cx.now, &self.metrics));
             self.count_syncing(ended);
@@ -241,8 +240,12 @@ impl Replica {
                 buffer_pool::recycle_boxed(body);
             }
             LeaderOutput::Touch { sessions, .. } => self.role.touch_all(&sessions, cx.now.mono),
-            LeaderOutput::Revalidate { link, observer, session: session_id, timeout } => {
-                self.revalidate((link, observer), SessionTouch { session_id, timeout }, cx, out);
+            LeaderOutput::Revalidate { link, observer, session, timeout, has_barrier } => {
+                let touch = SessionTouch { session_id: session, timeout };
+                self.revalidate((link, observer), touch, has_barrier, cx, out);
+            }
+            LeaderOutput::QueryOracle { epoch, round } => {
+                out.queries.push(Output::QueryOracle(OracleQuery { epoch, round }));
             }
             LeaderOutput::StepDown { reason } => self.leave(&reason, out),
         }
@@ -299,6 +302,7 @@ impl Replica {
         &mut self,
         (link, observer): (LinkId, i64),
         SessionTouch { session_id, timeout }: SessionTouch,
+        has_barrier: bool,
         cx: Cx<'_>,
         out: &mut Outputs,
     ) {
@@ -317,7 +321,7 @@ impl Replica {
             self.record_move(session_id, cx, out);
         }
         let (l, answer) = (self.role.leading(), Revalidated { session_id, valid });
-        match l.revalidator_has_barrier {
+        match has_barrier {
             true => l.core.revalidated_on_confirmation(link, answer, &mut l.out),
             false => l.core.revalidated_on_commit(link, answer, &mut l.out),
         }

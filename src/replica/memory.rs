@@ -17,13 +17,6 @@ pub(crate) struct ReplicaMemory {
 }
 
 impl Replica {
-    pub(crate) fn with_memory_limit(mut self, limit: MemoryLimit) -> Self {
-        self.memory_limit = limit;
-        self.max_outgoing_bytes = limit.outgoing_data();
-        self.commits.limit_recent(limit.recent_transactions());
-        self
-    }
-
     pub(super) fn on_memory(&mut self, limit: MemoryLimit, free: usize, tree: &DataTree) {
         let divisor = if limit.is_short(free) { 8 } else { 1 };
         self.commits.limit_recent(limit.recent_transactions() / divisor);
@@ -42,19 +35,6 @@ impl Replica {
             }
             sequencer.prep.set_memory_critical(free < limit.margin());
         }
-    }
-
-    /// Sets the memory limit, as a cgroup does.
-    #[cfg(feature = "internals")]
-    pub fn with_memory(self, bytes: usize) -> Self {
-        self.with_memory_limit(MemoryLimit::detected(bytes))
-    }
-
-    /// Discards the data of every tree that is being replaced, however small.
-    #[cfg(feature = "internals")]
-    pub fn with_no_memory_for_two_trees(mut self) -> Self {
-        self.max_outgoing_bytes = 0;
-        self
     }
 
     pub(crate) fn memory(&self) -> ReplicaMemory {

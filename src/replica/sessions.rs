@@ -8,7 +8,7 @@ mod reconnecting;
 use std::collections::BTreeMap;
 
 use super::Cx;
-use super::outputs::{Command, Outputs};
+use super::outputs::{Output, Outputs};
 use crate::auth::session_secrets::{SessionSecrets, Verdict};
 use crate::pipeline::{CloseReason, ConnId, ToIo};
 use crate::session::activity::Activity;
@@ -55,8 +55,6 @@ pub(super) struct Connections {
     connecting: BTreeMap<ConnId, Connecting>,
     /// The pending barriers by session and connection, with the session's moves since each began.
     barriers: BTreeMap<(i64, ConnId), u32>,
-    /// Changes that the I/O threads have not been sent: whether a connection has a pending barrier.
-    pub barrier_changes: BTreeMap<ConnId, bool>,
     pub activity: Activity,
     secrets: SessionSecrets,
 }
@@ -102,9 +100,9 @@ impl Connections {
         }
     }
 
-    pub fn disconnected(&mut self, conn: ConnId, session: i64) {
+    pub fn disconnected(&mut self, conn: ConnId, session: i64, out: &mut Outputs) {
         self.connecting.remove(&conn);
-        self.barrier_changes.remove(&conn);
+        out.barriers.remove(&conn);
         if self.is_attached(session, conn) {
             self.detach(session);
         }
@@ -158,20 +156,20 @@ impl Connections {
     }
 
     /// Call before the connection is attached, and before its move can be committed.
-    fn begin_barrier(&mut self, session: i64, conn: ConnId) {
+    fn begin_barrier(&mut self, session: i64, conn: ConnId, out: &mut Outputs) {
         self.barriers.insert((session, conn), 0);
-        self.barrier_changes.insert(conn, true);
+        out.barriers.insert(conn, true);
     }
 
     /// Call once all transactions before the barrier are queued.
-    pub fn end_barrier(&mut self, session: i64, conn: ConnId) {
+    pub fn end_barrier(&mut self, session: i64, conn: ConnId, out: &mut Outputs) {
         if let Some(moves) = self.barriers.remove(&(session, conn))
             && let Some(connection) = self.by_session.get_mut(&session).filter(|it| it.id == conn)
         {
             // One of the logged moves is this connection's own. They look alike, so any further one
             // may be later.
             connection.has_moved = moves > 1;
-            self.barrier_changes.insert(conn, false);
+            out.barriers.insert(conn, false);
         }
     }
 
@@ -241,12 +239,12 @@ impl Connections {
         std::mem::take(&mut self.connecting).into_keys().for_each(|id| close_unserved(id, out));
     }
 
-    /// Closes all connections, and rejects new ones until the next [`Command::Serve`].
+    /// Closes all connections, and rejects new ones until the next [`Output::Serve`].
     pub fn stop_serving(&mut self, out: &mut Outputs) {
         self.by_session = SegmentedMap::default();
         self.connecting.clear();
         self.barriers.clear();
-        out.commands.push(Command::StopServing);
+        out.commands.push(Output::StopServing);
         out.io.push_all(|| ToIo::CloseAll { reason: CloseReason::NotServing });
     }
 }
@@ -264,7 +262,7 @@ mod tests {
 
     fn reconnected() -> Connections {
         let mut connections = Connections::default();
-        connections.begin_barrier(SESSION, CONN);
+        connections.begin_barrier(SESSION, CONN, &mut Outputs::new(1));
         connections.attach(CONN, SESSION, 4_000, &mut Outputs::new(1));
         connections
     }
@@ -276,7 +274,7 @@ mod tests {
             let mut connections = reconnected();
             connections.session_moved(SESSION + 1);
             (0..before).for_each(|_| connections.session_moved(SESSION));
-            connections.end_barrier(SESSION, CONN);
+            connections.end_barrier(SESSION, CONN, &mut Outputs::new(1));
             (0..after).for_each(|_| connections.session_moved(SESSION));
             assert_eq!(connections.get(SESSION).unwrap().has_moved, has_moved, "{before}, {after}");
         }
@@ -286,7 +284,7 @@ mod tests {
     fn a_connection_outlives_its_role_only_after_its_own_barrier() {
         for ended in [CONN, ConnId(2)] {
             let mut connections = reconnected();
-            connections.end_barrier(SESSION, ended);
+            connections.end_barrier(SESSION, ended, &mut Outputs::new(1));
             connections.close_connecting(&mut Outputs::new(1));
             assert_eq!(connections.is_attached(SESSION, CONN), ended == CONN);
         }

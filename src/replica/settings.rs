@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::auth;
-use crate::config::{Address, QuorumConfig};
+use crate::base::memory_limit::MemoryLimit;
+use crate::config::{Address, MultiReadLimits, QuorumConfig};
 use crate::pipeline::audit::Audit;
 use crate::quorum::election;
 use crate::quorum::leader::SyncLimits;
@@ -25,6 +26,7 @@ pub struct ReplicaSettings {
     /// `audit.enable`.
     pub audit: Option<Audit>,
     pub prep: crate::pipeline::prep::PrepOptions,
+    pub multi_read_limits: MultiReadLimits,
     /// `localSessionsEnabled`, `localSessionsUpgradingEnabled`.
     pub local_sessions: bool,
     pub local_sessions_upgrading: bool,
@@ -48,6 +50,14 @@ pub struct ReplicaSettings {
     pub last_counter: u32,
     /// The limit of the [`crate::pipeline::throttle::LogBacklog`], in bytes.
     pub log_backlog: usize,
+    /// `failoverTimeoutMs`; 0 disables fast failover.
+    pub failover_timeout_ms: i64,
+    /// `initialMembership`.
+    pub initial_membership: bool,
+    /// The limit at startup. [`super::Input::Memory`] replaces it, and the next field.
+    pub memory_limit: MemoryLimit,
+    /// A larger tree loses its data while it is being replaced.
+    pub max_outgoing_bytes: usize,
 }
 
 /// The additional configuration of a member of an ensemble.

@@ -50,7 +50,7 @@ mod tests {
             Some("/d/myid") => Ok("1".into()),
             _ => Err(io::ErrorKind::NotFound.into()),
         };
-        let arguments = CommandLine::sort(&["/zoo.cfg".into()], &[]);
+        let arguments = CommandLine { rest: vec!["/zoo.cfg".into()], ..CommandLine::default() };
         let config = config_read_by(&arguments, &|path| read(path).map(Into::into)).unwrap();
         describe(&config, &Vec::from_iter(bound.iter().map(|at| at.parse().unwrap())))
     }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use super::exit;
-use crate::admin::Status;
 use crate::admin::client_port::{ClientListeners, ClientPort};
 use crate::config::{Address, ClientAddresses, Config, QuorumConfig};
 use crate::net::NetHandle;
@@ -18,15 +17,17 @@ pub struct ClientPorts {
     was_plaintext_listed: bool,
 }
 
+pub(super) fn listeners(config: &Config, net: &NetHandle) -> ClientListeners {
+    let ClientAddresses { plaintext, tls } = config.client_addresses();
+    ClientListeners {
+        plaintext: ClientPort::new(net.listener(), plaintext),
+        tls: net.tls_listener().map(|listener| ClientPort::new(listener, tls)),
+    }
+}
+
 impl ClientPorts {
-    pub fn new(config: &Arc<Config>, net: &NetHandle, status: &Status) -> Self {
+    pub(super) fn new(config: &Arc<Config>, listeners: Arc<ClientListeners>) -> Self {
         let listed = own_line(config, &config.quorum).unwrap_or_default();
-        let ClientAddresses { plaintext, tls } = config.client_addresses();
-        let listeners = Arc::new(ClientListeners {
-            plaintext: ClientPort::new(net.listener(), plaintext),
-            tls: net.tls_listener().map(|listener| ClientPort::new(listener, tls)),
-        });
-        status.set_client_listeners(Arc::clone(&listeners));
         Self {
             config: Arc::clone(config),
             listeners,

@@ -69,7 +69,7 @@ pub(crate) fn request_compaction(disk: &dyn Disk, layout: &Layout) -> io::Result
 pub(super) fn compact_if_requested(settings: &StorageSettings, tree: &DataTree, boot: &mut Boot) {
     let StorageSettings { disk, layout, snapshot, .. } = settings;
     let marker = layout.log_dir().join(MARKER);
-    if boot.has_hole || disk.stat(&marker).is_err() {
+    if boot.member_state.is_recovering() || disk.stat(&marker).is_err() {
         return;
     }
     if is_full(layout, tree.snapshot_bytes()).unwrap_or(false) {

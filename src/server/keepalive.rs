@@ -50,10 +50,9 @@ impl Keepalive {
     }
 
     /// `monitored` are the links whose peers now expect heartbeats.
-    pub fn end_batch(&self, monitored: impl Iterator<Item = LinkId>) {
+    pub fn end_batch(&self, monitored: Vec<LinkId>) {
         let mut links = self.links();
-        links.clear();
-        links.extend(monitored);
+        *links = monitored;
         self.phase.store(self.phase.load(Relaxed).next_multiple_of(2), Relaxed);
     }
 

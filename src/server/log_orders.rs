@@ -38,8 +38,8 @@ impl Appends {
 }
 
 /// Empties `orders`, and returns them in the same order.
-pub fn pack(orders: &mut Vec<LogOrder>) -> Vec<Packed> {
-    let (mut packed, mut orders) = (Vec::new(), orders.drain(..));
+pub fn pack(orders: Vec<LogOrder>) -> Vec<Packed> {
+    let (mut packed, mut orders) = (Vec::new(), orders.into_iter());
     loop {
         let run = orders.as_slice().iter().map_while(small_append);
         let len = run.clone().map(|(_, txn)| PREFIX + txn.len()).sum();
@@ -85,9 +85,9 @@ mod tests {
                 2 => append(i, &[i as u8; COPIED_MAX + 1]),
                 _ => LogOrder::Do(LogCommand::Flush(i as u64)),
             };
-            let mut orders: Vec<_> = (0..len).map(order).collect();
+            let orders: Vec<_> = (0..len).map(order).collect();
             let expected = format!("{orders:?}");
-            let unpacked = pack(&mut orders).into_iter().flat_map(|packed| match packed {
+            let unpacked = pack(orders).into_iter().flat_map(|packed| match packed {
                 Packed::Appends(run) => run.iter().map(|(zxid, txn)| append(zxid, txn)).collect(),
                 Packed::MemberState(_) | Packed::EnsembleId(_) => unreachable!(),
                 Packed::Other(order) => {
@@ -96,7 +96,6 @@ mod tests {
                 }
             });
             assert_eq!(format!("{:?}", Vec::from_iter(unpacked)), expected);
-            assert!(orders.is_empty());
         }
     }
 }

@@ -3,7 +3,7 @@
 //! joint invariants.
 
 pub(super) mod damage;
-pub(crate) mod ensemble_id;
+pub mod ensemble_id;
 pub(super) mod epoch_floor;
 pub(crate) mod last_log;
 pub(super) mod member_state;

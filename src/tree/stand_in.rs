@@ -11,7 +11,7 @@ const CRC_POLYNOMIAL: u32 = 0xedb8_8320;
 
 /// The values that a tree keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Values {
+pub enum Values {
     All,
     None,
     /// Those of this znode, its ancestors and its descendants.

@@ -49,6 +49,6 @@ pub fn obstacle(context: &AdminContext, responds: bool) -> Option<&'static str> 
 /// A member that is configured without a client port, such as a tiebreaker, lacks nothing.
 fn lacks_client_port(context: &AdminContext) -> bool {
     let open = context.client_addresses();
-    let wants_port = context.status.client_listeners().is_some_and(|it| it.unbound().is_some());
+    let wants_port = context.client_listeners.unbound().is_some();
     wants_port && open.plaintext.is_none() && open.tls.is_none()
 }

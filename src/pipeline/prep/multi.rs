@@ -24,7 +24,7 @@ impl Step<'_> {
             }
             match self.single_op(op) {
                 // Java before 3.7.2 and 3.8.2 would drop the whole multi (ZOOKEEPER-4026).
-                Ok(Txn::Create2(txn)) if !self.auth.multi_create2 => txns.push(Txn::Create(txn)),
+                Ok(Txn::Create2(txn)) if !self.options.multi_create2 => txns.push(Txn::Create(txn)),
                 Ok(txn) => txns.push(txn),
                 Err(err) => {
                     txns.push(Txn::Error(err.code()));

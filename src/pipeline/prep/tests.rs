@@ -42,6 +42,7 @@ impl World {
         let options = PrepOptions {
             enforce_quota: true,
             close_session_txn: true,
+            multi_create2: true,
             reconfig: true,
             standalone: true,
             multi_address: false,

@@ -60,7 +60,8 @@ fn watch_request(path: &str, mode: i32) -> Vec<u8> {
 fn frames(db: &Db, ids: &[Id], op: i32, body: &[u8]) -> Vec<(ReplyHeader, Vec<u8>)> {
     let auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
     let state = db.read();
-    let view = ReadView { state: &state, auth: &auth, count: &|_, _| () };
+    let view =
+        ReadView { state: &state, auth: &auth, limits: MultiReadLimits::NONE, count: &|_, _| () };
     let mut out = b"before".to_vec();
     let viewer = Viewer { conn: ConnId(1), session: 5, ids };
     let decoded = view.answer(&viewer, 77, op, body, &mut out);
@@ -261,11 +262,10 @@ fn a_multi_read_beyond_a_configured_limit_is_refused_as_a_whole() {
     MultiHeader { op: -1, done: true, err: -1 }.write(&mut body);
     let refused = ErrorCode::BadArguments.code();
     for (max_ops, max_bytes, err) in [(2, 8, 0), (1, 8, refused), (2, 7, refused)] {
-        let mut auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
-        auth.multi_read_limits.max_ops = max_ops;
-        auth.multi_read_limits.max_response_bytes = max_bytes;
+        let auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
+        let limits = MultiReadLimits { max_ops, max_response_bytes: max_bytes };
         let (state, mut out) = (db.read(), Vec::new());
-        let view = ReadView { state: &state, auth: &auth, count: &|_, _| () };
+        let view = ReadView { state: &state, auth: &auth, limits, count: &|_, _| () };
         let viewer = Viewer { conn: ConnId(1), session: 5, ids: &[] };
         assert!(view.answer(&viewer, 77, code::MULTI_READ, &body, &mut out).is_ok());
         let mut reply = Reader::new(&out[4..]);
@@ -293,7 +293,12 @@ fn a_small_multi_read_cannot_demand_an_unbounded_reply() {
 #[test]
 fn a_reply_is_assumed_to_be_long_only_if_its_estimate_stops_early() {
     let (db, auth) = (db(), AuthSchemes::new(&AuthConfig::default()).unwrap());
-    let view = ReadView { state: &db.read(), auth: &auth, count: &|_, _| () };
+    let view = ReadView {
+        state: &db.read(),
+        auth: &auth,
+        limits: MultiReadLimits::NONE,
+        count: &|_, _| (),
+    };
     let size = |reads| view.reply_size(5, code::MULTI_READ, &multi_read_of("/open", reads), 1_000);
     assert!((1..1_000).contains(&size(2)), "{}", size(2));
     assert!(size(20) >= 1 << 20);

@@ -153,14 +153,13 @@ impl LeaderCore {
         self.confirmations.confirmed
     }
 
-    /// Returns the round in flight, once, if a new read of the oracle is likely to confirm it.
-    pub(crate) fn take_oracle_query(&mut self) -> Option<i64> {
-        let Confirmations { sent, confirmed, oracle_asked, .. } = self.confirmations;
-        let is_due = self.oracle == Some(true) && confirmed.max(oracle_asked) < sent;
-        is_due.then(|| {
-            self.confirmations.oracle_asked = sent;
-            sent
-        })
+    /// Asks once for the round in flight, if a new read of the oracle is likely to confirm it.
+    fn query_oracle(&mut self, out: &mut Vec<LeaderOutput>) {
+        let round = self.confirmations.sent;
+        if self.oracle == Some(true) && self.confirmations.oracle_asked < round {
+            self.confirmations.oracle_asked = round;
+            out.push(LeaderOutput::QueryOracle { epoch: self.epoch, round });
+        }
     }
 
     /// The oracle has said yes since the leader of `epoch` sent `round`.
@@ -203,7 +202,7 @@ impl LeaderCore {
             let by_quorum =
                 !self.is_oracle_stale && self.is_quorum_of_all(|sid| echoed.contains(&sid));
             if !by_oracle && !by_quorum {
-                return;
+                return self.query_oracle(out);
             }
             self.confirmations.confirmed = sent;
             self.confirmations.release(self.last_committed, out);

@@ -203,20 +203,32 @@ fn with_oracle(servers: &str, followers: &[i64]) -> Scene {
     scene
 }
 
+/// The rounds for which the oracle was asked since the last time.
+fn oracle_queries(scene: &mut Scene) -> Vec<i64> {
+    let mut rounds = Vec::new();
+    scene.out.retain(|output| {
+        let LeaderOutput::QueryOracle { round, .. } = output else { return true };
+        rounds.push(*round);
+        false
+    });
+    rounds
+}
+
 #[test]
 fn the_oracle_confirms_only_the_round_that_it_was_asked_for() {
     let mut scene = with_oracle("2 3", &[2]);
-    assert_eq!(scene.core.take_oracle_query(), None);
+    assert_eq!(oracle_queries(&mut scene), []);
     scene.sync(2);
-    assert_eq!([(); 2].map(|()| scene.core.take_oracle_query()), [Some(1), None]);
+    assert_eq!(oracle_queries(&mut scene), [1]);
     scene.sync(2);
     scene.core.set_oracle(Some(true), 0, &mut scene.out);
+    assert_eq!(oracle_queries(&mut scene), [], "one query for each round");
     assert_eq!(scene.sent_to(2), [(PING, -1)], "a poll may have begun before the request");
     scene.core.oracle_confirms(0, 1, &mut scene.out);
     assert_eq!(scene.sent_to(2), [], "an earlier leader has asked");
     scene.core.oracle_confirms(1, 1, &mut scene.out);
+    assert_eq!(oracle_queries(&mut scene), [2]);
     assert_eq!(scene.sent_to(2), [(SYNC, 0), (PING, -2)]);
-    assert_eq!(scene.core.take_oracle_query(), Some(2));
     scene.core.oracle_confirms(1, 2, &mut scene.out);
     assert_eq!(scene.sent_to(2), [(SYNC, 0)]);
 }

@@ -1,26 +1,16 @@
 //! Chooses the ensemble ID. A leader proposes it, the learners store and acknowledge it, and the
 //! leader commits it once a quorum has.
 
-use super::{IdentityTracker, Recorded, address_changes, is_same_host, voters_checksum};
+use super::{Recorded, address_changes, is_same_host, voters_checksum};
 use crate::config::Address;
 use crate::quorum::admission::choose_id;
 use crate::quorum::leader::LinkId;
 use crate::replica::{LogMark, LogOrder, Outputs, Replica};
 use crate::storage::LogCommand;
-use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::tree::DataTree;
 use crate::wire::Record;
 use crate::wire::data_report::Condition;
 use crate::wire::identity::{Ensemble, EnsembleId, Identity};
-
-/// Gives a member the ID from its disk, and a random number for this process. Call before
-/// [`Replica::start`]; only a [`crate::replica::driver::Driver`] can run such a replica.
-pub fn set_identity(replica: &mut Replica, stored: Option<StoredEnsemble>, instance: u64) {
-    let mut tracker = IdentityTracker::new(replica.settings.my_id, instance, stored);
-    // The membership in the data may no longer have this server's address.
-    tracker.set_members(&replica.membership);
-    replica.identity = Some(tracker);
-}
 
 impl Replica {
     /// The committed ID of the ensemble in which this server serves.
@@ -36,7 +26,7 @@ impl Replica {
 
     /// If the data has served at other addresses, asks `has_alias` whether any pair of an old
     /// and a new address is the same socket. Call before [`Replica::start`].
-    pub(crate) fn detect_renaming(
+    pub fn detect_renaming(
         &mut self,
         tree: &DataTree,
         has_alias: impl FnOnce(Vec<[Address; 2]>) -> bool,
@@ -53,14 +43,14 @@ impl Replica {
     }
 
     /// Call once the membership to start with is known.
-    pub(in crate::replica) fn start_identity(&mut self, tree: &DataTree) {
+    pub(in crate::replica) fn start_identity(&mut self, tree: &DataTree, out: &mut Outputs) {
         let state = self.recovery.state();
         let recorded = Recorded::of(state, tree);
         let is_in_doubt = self.recovery.is(Condition::New) || state.foreign_epoch > 0;
         // Intact data that has an ID but no membership has had a standalone run.
         let was_standalone = self.recovery.is(Condition::Intact) && state.committed.is_empty();
         if let Some(tracker) = &mut self.identity {
-            tracker.start(&self.membership, &recorded, is_in_doubt, was_standalone);
+            tracker.start(&self.membership, &recorded, is_in_doubt, was_standalone, out);
         }
     }
 
@@ -108,7 +98,7 @@ impl Replica {
         if ensemble.is_committed && tracker.own().committed_id() != Some(ensemble.id) {
             log::info!("Ensemble ID is {}", ensemble.id);
         }
-        if tracker.adopt(ensemble) {
+        if tracker.adopt(ensemble, out) {
             self.log.submit(LogMark::EnsembleId, LogCommand::Flush, out);
         }
         for link in self.role.learner_links() {

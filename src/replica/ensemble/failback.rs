@@ -34,7 +34,7 @@ impl Replica {
     }
 
     /// The alert for a member whose data continues this ensemble's, and that does not rejoin.
-    pub(crate) fn ignored_data_alert(&self) -> Option<String> {
+    pub fn ignored_data_alert(&self) -> Option<String> {
         let lasts = |[first, last]: [i64; 2]| {
             last >= first + WARN_AFTER_MS && self.now < last + REPORT_VOTE_MS
         };
@@ -90,7 +90,7 @@ impl Replica {
 
     /// The alert for writes that only the set-aside files have. It waits until this server serves,
     /// since those files are incomplete before.
-    pub(crate) fn discarded_writes_alert(&self) -> Option<String> {
+    pub fn discarded_writes_alert(&self) -> Option<String> {
         let zxid = self.recovery.state().discarded;
         (zxid > 0 && self.role_serves()).then(|| self.describe_discarded(zxid))
     }

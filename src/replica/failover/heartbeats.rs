@@ -14,12 +14,12 @@ use crate::wire::peer_status::Phase;
 use crate::wire::quorum::packet::{self, HEARTBEAT};
 
 impl Replica {
-    /// Enables fast failover with this timeout, in ms; 0 leaves it disabled. Call before
-    /// [`Replica::start`].
-    pub fn with_failover_timeout(mut self, timeout_ms: i64) -> Self {
+    /// Enables fast failover, if the settings ask for it.
+    pub(in crate::replica) fn init_failover(&mut self) {
         let settings = &self.settings;
+        let timeout_ms = settings.failover_timeout_ms;
         if timeout_ms <= 0 || settings.quorum.is_none() {
-            return self;
+            return;
         }
         let failover =
             Failover::new(settings.my_id, timeout_ms, settings.tick_ms * settings.sync_limit);
@@ -27,7 +27,6 @@ impl Replica {
         if self.epochs.current() == 0 {
             self.set_deadlines(Deadlines::of_first_epoch(settings.tick_ms * settings.init_limit));
         }
-        self
     }
 
     /// Whether the ensemble uses fast failover, as far as this server knows. Otherwise it behaves

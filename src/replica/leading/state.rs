@@ -35,8 +35,6 @@ pub struct Leading {
     /// The last epoch that this server had joined when it was elected.
     pub(in crate::replica) epoch_before: i64,
     pub(in crate::replica) monitor: LearnerMonitor,
-    /// The sender of the REVALIDATE that is being handled has a barrier.
-    pub(in crate::replica) revalidator_has_barrier: bool,
     /// The confirmation round after which the held connections resume.
     pub(in crate::replica) hold_round: Option<i64>,
     pub(in crate::replica) transfer: Option<Transfer>,
@@ -66,7 +64,6 @@ impl Leading {
             started: now,
             epoch_before,
             monitor: LearnerMonitor::default(),
-            revalidator_has_barrier: false,
             hold_round: None,
             transfer: None,
             stalled: PendingRequests::default(),

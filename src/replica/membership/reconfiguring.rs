@@ -7,7 +7,7 @@ use crate::config::{Address, Hostnames, PeerAddress, PeerRole, QuorumConfig};
 use crate::pipeline::commit::Work;
 use crate::quorum::election;
 use crate::quorum::stored_membership::{self, Choice, Configured, StoredMembership};
-use crate::replica::{Command, Cx, LogMark, LogOrder, Membership, Outputs, Replica, Role};
+use crate::replica::{Cx, LogMark, LogOrder, Membership, Output, Outputs, Replica, Role};
 use crate::storage::{LogCommand, MemberOrder};
 use crate::tree::DataTree;
 use crate::wire::election::{Notification, ServerState};
@@ -29,12 +29,6 @@ impl Replica {
             Ok(config) => Ok(Arc::new(config)),
             Err(e) => Err(format!("{e} in {text:?}")),
         }
-    }
-
-    /// Applies `initialMembership`. Call before [`Replica::start`].
-    pub(crate) fn with_initial_membership(mut self, is_initial: bool) -> Self {
-        self.membership.has_initial_lines = is_initial;
-        self
     }
 
     /// Whether a vote comes from a copy of this ensemble, or from the original of this copy.
@@ -352,7 +346,7 @@ impl Replica {
         let has_tls_port = config.servers.get(&my_id).is_some_and(|it| it.secure_client.is_some());
         if (client.is_some() || has_tls_port) && !client.same_as(&self.membership.client_address) {
             self.membership.client_address.clone_from(&client);
-            out.commands.extend(client.map(Command::ListenForClients));
+            out.commands.extend(client.map(Output::ListenForClients));
         }
         let role_changes = config.role_of(my_id) != self.peer_role();
         let changes = role_changes || self.leader_changes(&old, appointed);
@@ -445,10 +439,10 @@ impl Replica {
         let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
         self.recovery.copy_configs(&committed, &last_seen);
         if let Some(tracker) = &mut self.identity {
-            tracker.set_members(&self.membership);
+            tracker.set_members(&self.membership, out);
         }
         let role = committed.role_of(self.settings.my_id);
-        out.commands.push(Command::SetMembers { committed, last_seen });
+        out.commands.push(Output::SetMembers { committed, last_seen });
         let (verifier, candidacy) = (self.membership.verifier(), self.own_candidacy(cx));
         self.with_election(cx, out, |election, now, outputs| {
             // Whether this server abstains depends on the membership.

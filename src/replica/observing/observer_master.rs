@@ -10,7 +10,7 @@ use crate::quorum::observer_master::{
 };
 use crate::replica::outputs::close_learner;
 use crate::replica::requests::forwarded::Revalidator;
-use crate::replica::{Command, Cx, LearnerPort, LinkCommand, LinkEvent, Outputs, Replica};
+use crate::replica::{Cx, LearnerPort, LinkCommand, LinkEvent, Output, Outputs, Replica};
 use crate::wire::quorum::packet;
 
 impl Replica {
@@ -33,7 +33,7 @@ impl Replica {
         let config = Arc::clone(self.membership.committed());
         let core = ObserverMasterCore::new(settings, epoch, config, committed, cx.now.mono);
         self.role.following().observers = Some(core);
-        out.commands.push(Command::ListenForLearners(Some(LearnerPort::ObserverMaster(port))));
+        out.commands.push(Output::ListenForLearners(Some(LearnerPort::ObserverMaster(port))));
     }
 
     /// Calls the core and executes its outputs at once, so that no commit falls between the history

@@ -1,7 +1,7 @@
 //! Restores a standalone server from a backup. Java: `ZooKeeperServer.restoreFromSnapshot`.
 
 use crate::pipeline::history::CommittedLog;
-use crate::replica::{Command, Cx, Draining, Outputs, Replica, Restoration, Role};
+use crate::replica::{Cx, Draining, Output, Outputs, Replica, Restoration, Role};
 
 impl Replica {
     /// Disconnects all clients and sets the current files aside. Clients can resume their sessions
@@ -48,6 +48,6 @@ impl Replica {
         out: &mut Outputs,
     ) {
         self.start(cx, out);
-        out.commands.push(Command::Answer(restoration.done));
+        out.commands.push(Output::Answer(restoration.done));
     }
 }

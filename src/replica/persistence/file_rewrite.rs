@@ -40,7 +40,7 @@ impl Replica {
         self.snapshots.repair_started();
         if self.settings.quorum.is_some() {
             self.recovery.save_again();
-            self.identity.iter_mut().for_each(|tracker| tracker.save_again());
+            self.identity.iter().for_each(|tracker| tracker.save_again(out));
             self.epochs.rewrite_files(&mut self.log, out);
         }
         true

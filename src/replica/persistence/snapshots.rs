@@ -7,7 +7,7 @@
 //! Whether the current role permits a snapshot is the caller's decision.
 
 use crate::replica::events::SnapshotFor;
-use crate::replica::outputs::{Command, LogOrder, Outputs};
+use crate::replica::outputs::{LogOrder, Output, Outputs};
 use crate::storage::{LogCommand, SnapshotPolicy};
 use crate::tree::DataTree;
 
@@ -149,7 +149,7 @@ impl SnapshotScheduler {
     pub fn start_requested(&mut self, tree: &DataTree, out: &mut Outputs) -> bool {
         let Some(request) = self.request.take() else { return false };
         self.is_running = true;
-        out.commands.push(Command::SaveFor(tree.freeze(), request));
+        out.commands.push(Output::SaveFor(tree.freeze(), request));
         true
     }
 
@@ -168,7 +168,7 @@ impl SnapshotScheduler {
         self.policy.snapshot_taken(out.random);
         self.newest = self.newest.max(tree.last_zxid());
         self.is_without_membership = false;
-        out.commands.push(Command::TakeSnapshot(tree.freeze()));
+        out.commands.push(Output::TakeSnapshot(tree.freeze()));
         true
     }
 

@@ -5,7 +5,7 @@
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::Origin;
 use crate::pipeline::prep::creates_ephemeral;
-use crate::replica::{Command, Cx, Looking, Outputs, Replica, Role};
+use crate::replica::{Cx, Looking, Output, Outputs, Replica, Role};
 use crate::session::{LearnerSessionTracker, first_session_id};
 use crate::wire::ErrorCode;
 
@@ -85,7 +85,7 @@ impl Replica {
         self.role = Role::Looking(Looking { since, read_only });
         log::info!("Read-only server started");
         self.report_role("read-only", "election", out);
-        out.commands.push(Command::Serve { read_only: true });
+        out.commands.push(Output::Serve { read_only: true });
     }
 
     /// Disconnects read-only clients, if there are any.

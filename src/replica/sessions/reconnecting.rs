@@ -48,7 +48,7 @@ impl Replica {
         } else {
             log::info!("Revalidating client: {session:#x}");
             if let Role::Following(following) = &mut self.role {
-                self.connections.begin_barrier(session, conn);
+                self.connections.begin_barrier(session, conn, out);
                 return following.revalidate(session, conn, timeout_ms);
             }
             let Some(sequencer) = self.role.sequencer() else { return close_unserved(conn, out) };
@@ -59,7 +59,7 @@ impl Replica {
             return self.move_to_leader(reconnect, cx, out);
         }
         if valid {
-            self.await_earlier_requests(reconnect);
+            self.await_earlier_requests(reconnect, out);
         }
         self.connections.finish_reopen(conn, session, timeout_ms, valid, out);
     }
@@ -76,22 +76,22 @@ impl Replica {
         if self.failover.is_some() {
             self.record_move(reconnect.session, cx, out);
         }
-        self.await_earlier_requests(reconnect);
+        self.await_earlier_requests(reconnect, out);
     }
 
     /// Adds a barrier if the session has unfinished requests. This server must know all of them.
-    fn await_earlier_requests(&mut self, reconnect: Reconnect) {
+    fn await_earlier_requests(&mut self, reconnect: Reconnect, out: &mut Outputs) {
         let Reconnect { session, conn, .. } = reconnect;
         if let Role::Following(following) = &mut self.role
             && following.forwarded.pending.has_session(session)
         {
             following.add_barrier(session, conn);
-            self.connections.begin_barrier(session, conn);
+            self.connections.begin_barrier(session, conn, out);
         } else if let Some(sequencer) = self.role.sequencer()
             && sequencer.has_in_flight(session)
         {
             sequencer.add_barrier(reconnect);
-            self.connections.begin_barrier(session, conn);
+            self.connections.begin_barrier(session, conn, out);
         }
     }
 
@@ -108,7 +108,7 @@ impl Replica {
             self.connections.attach(conn, session, timeout_ms, out);
         }
         while let Some(Reconnect { session, conn, .. }) = sequencer.pop_barrier() {
-            self.connections.end_barrier(session, conn);
+            self.connections.end_barrier(session, conn, out);
         }
     }
 }

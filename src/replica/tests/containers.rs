@@ -9,13 +9,13 @@ fn with_containers(count: usize, per_minute: i64) -> Bench {
         settings.container_max_per_minute = per_minute;
         settings.container_max_never_used_ms = 1;
     };
-    Bench::prepared(1, THREE, change, |replica, tree| {
+    Bench::prepared(1, THREE, change, |setup, tree| {
         for index in 0..count {
             let (path, acl) = (format!("/{index}"), Acl::open_unsafe().into());
             let txn = CreateContainerTxn { path, data: None, acl, parent_cversion: -1 };
             apply(tree, 0, &Txn::CreateContainer(txn));
         }
-        replica
+        setup
     })
 }
 

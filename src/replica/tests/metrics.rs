@@ -4,8 +4,8 @@ use super::*;
 use crate::base::metrics::Registry;
 use crate::wire::txn::CreateTtlTxn;
 
-fn counted_in(registry: &Registry) -> impl FnOnce(Replica, &mut DataTree) -> Replica {
-    |replica, _| Replica { metrics: registry.shard(), ..replica }
+fn counted_in(registry: &Registry) -> impl FnOnce(Setup, &mut DataTree) -> Setup {
+    |setup, _| Setup { metrics: registry.shard(), ..setup }
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn a_log_that_has_used_a_third_of_its_space_causes_a_snapshot() {
     for (free, is_taken) in [(3 * MB, false), (2 * MB, true)] {
         bench.input(Input::FreeLogSpace(free as u64));
         let commands = &bench.host.out.commands;
-        assert_eq!(commands.iter().any(|it| matches!(it, Command::TakeSnapshot(_))), is_taken);
+        assert_eq!(commands.iter().any(|it| matches!(it, Output::TakeSnapshot(_))), is_taken);
     }
 }
 

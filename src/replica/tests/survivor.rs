@@ -6,7 +6,7 @@ use crate::wire::peer_status::PeerStatus;
 
 fn leading_alone() -> Bench {
     let state = in_condition(Condition::Survivor);
-    let prepare = |it: Replica, tree: &mut _| with_failover(it.with_member_state(state), tree);
+    let prepare = |it: Setup, tree: &mut _| with_failover(it.with_member_state(state), tree);
     let mut bench = Bench::prepared(2, THREE, |_| {}, prepare);
     bench.wait(2_900);
     assert!(!bench.leads(), "running peers get time to answer");

@@ -38,7 +38,7 @@ fn a_create_after_the_last_cversion_predicts_the_digest() {
 fn a_multi_logs_create2_only_if_that_is_enabled() {
     for (is_enabled, logged) in [(true, code::CREATE2), (false, code::CREATE)] {
         let mut w = World::new();
-        w.auth.multi_create2 = is_enabled;
+        w.prep.options.multi_create2 = is_enabled;
         let request = multi(vec![create_by(code::CREATE2, "/a", 0, Acl::open_unsafe())]);
         let Txn::Multi(parts) = w.must(ME, request).txn else { panic!("not a multi") };
         assert_eq!(Vec::from_iter(parts.iter().map(Txn::op)), [logged]);
