@@ -85,6 +85,30 @@ pub(super) struct Learner {
 
 pub(super) type Learners = BTreeMap<LinkId, Learner>;
 
+/// The links that get a broadcast. They are fixed when it is decided, since a learner whose sync
+/// begins later gets the same transactions with that.
+pub type Audience = Arc<[LinkId]>;
+
+pub(super) fn links(learners: &Learners, wanted: impl Fn(&Learner) -> bool) -> Audience {
+    learners.iter().filter(|(_, l)| wanted(l)).map(|(link, _)| *link).collect()
+}
+
+/// The learners that are [`Learner::forwarding`]. Renew it when one begins its sync or leaves.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Forwarding {
+    pub followers: Audience,
+    pub observers: Audience,
+}
+
+impl Forwarding {
+    pub fn of(learners: &Learners) -> Self {
+        Self {
+            followers: links(learners, |l| l.forwarding() && !l.observer),
+            observers: links(learners, |l| l.forwarding() && l.observer),
+        }
+    }
+}
+
 impl Learner {
     /// Somebody who has connected and said nothing yet.
     pub fn connected(now: i64) -> Self {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use super::deadlines::FSYNC_FACTOR;
 use super::learners::{
-    self, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind, SyncLimits,
+    self, Audience, Forwarding, Learner, LearnerMessage, Learners, LinkId, Stage, SyncKind,
+    SyncLimits,
 };
 use super::observation::violation;
 use super::sync_plan::{LearnerLog, OnDisk};
@@ -34,6 +35,11 @@ pub struct ObserverMasterSettings {
 pub enum ObserverMasterOutput {
     Send {
         link: LinkId,
+        packet: QuorumPacket,
+    },
+    /// The same packet for several observers, which is encoded once.
+    Broadcast {
+        links: Audience,
         packet: QuorumPacket,
     },
     /// Close the link: the observer misbehaved, fell silent, or is none.
@@ -89,6 +95,7 @@ pub struct ObserverMasterCore {
     /// In force.
     config: Arc<QuorumConfig>,
     learners: Learners,
+    forwarding: Forwarding,
     /// Passed on, or there to be synchronised with, is everything up to this zxid.
     committed: i64,
     reconfig: Option<Reconfig>,
@@ -112,6 +119,7 @@ impl ObserverMasterCore {
             epoch,
             config,
             learners: Learners::new(),
+            forwarding: Forwarding::default(),
             committed,
             reconfig: None,
             revalidations: VecDeque::new(),
@@ -145,6 +153,7 @@ impl ObserverMasterCore {
 
     pub fn disconnected(&mut self, link: LinkId) {
         self.learners.remove(&link);
+        self.forwarding = Forwarding::of(&self.learners);
     }
 
     /// An observer that is being sent much data is making progress.
@@ -245,6 +254,7 @@ impl ObserverMasterCore {
         let Stage::AwaitsHistory { peer } = learner.stage else { return };
         let peer = learner.begin_sync(peer, now);
         let sid = learner.sid;
+        self.forwarding = Forwarding::of(&self.learners);
         out.push(ObserverMasterOutput::Synchronize { link, sid, peer, disk });
         let config: Arc<[u8]> = self.config.to_string().into_bytes().into();
         let packet = learners::newleader(self.epoch, config);
@@ -286,7 +296,7 @@ impl ObserverMasterCore {
         if reconfig {
             self.reconfig = Some(Reconfig { zxid, bytes });
         } else {
-            self.pass_on(&QuorumPacket::new(packet::INFORM, zxid, bytes), out);
+            self.pass_on(QuorumPacket::new(packet::INFORM, zxid, bytes), out);
         }
     }
 
@@ -301,19 +311,21 @@ impl ObserverMasterCore {
         self.config = config;
         if let Some(Reconfig { zxid, bytes }) = self.reconfig.take() {
             let data = write_inform_and_activate(designated_leader, &bytes);
-            self.pass_on(&QuorumPacket::new(packet::INFORM_AND_ACTIVATE, zxid, data), out);
+            self.pass_on(QuorumPacket::new(packet::INFORM_AND_ACTIVATE, zxid, data), out);
         }
     }
 
-    fn pass_on(&mut self, inform: &QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
+    fn pass_on(&mut self, inform: QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
         self.committed = inform.zxid;
-        self.send_all(inform, out);
+        self.broadcast(inform, out);
         self.find_histories(out);
     }
 
-    fn send_all(&self, packet: &QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
-        for (link, _) in self.learners.iter().filter(|(_, l)| l.forwarding()) {
-            out.push(ObserverMasterOutput::Send { link: *link, packet: packet.clone() });
+    fn broadcast(&self, packet: QuorumPacket, out: &mut Vec<ObserverMasterOutput>) {
+        debug_assert_eq!(self.forwarding, Forwarding::of(&self.learners));
+        let links = &self.forwarding.observers;
+        if !links.is_empty() {
+            out.push(ObserverMasterOutput::Broadcast { links: Arc::clone(links), packet });
         }
     }
 
@@ -379,7 +391,7 @@ impl ObserverMasterCore {
         }
         if now >= self.next_ping {
             self.next_ping = now + tick_ms / 2;
-            self.send_all(&QuorumPacket::bare(packet::PING, self.committed), out);
+            self.broadcast(QuorumPacket::bare(packet::PING, self.committed), out);
         }
     }
 }

@@ -195,6 +195,7 @@ impl Replica {
     fn on_leader_output(&mut self, output: LeaderOutput, cx: Cx<'_>, out: &mut Outputs) {
         match output {
             LeaderOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
+            LeaderOutput::Broadcast { links, packet } => out.broadcast(links, &packet),
             LeaderOutput::Close { link, reason } => close_learner(link, &reason, out),
             LeaderOutput::SetAcceptedEpoch(epoch) => {
                 // The uncommitted end of the log is applied only now that a quorum has connected.
@@ -220,25 +221,7 @@ impl Replica {
             LeaderOutput::Activate { config, designated_leader } => {
                 self.lead_under(config, designated_leader, cx, out);
             }
-            LeaderOutput::Request { link, observer, session, cxid, op, body, ids } => {
-                let Role::Leading(leading) = &mut self.role else { return };
-                leading.authority.iter_mut().for_each(|a| a.sessions.renew(session, cx.now.mono));
-                // This leader is handing over, so it drops the request, which the learner submits
-                // to the next leader. It drops a `sync` too, or that would overtake a dropped
-                // write.
-                if !leading.may_propose() {
-                    return;
-                }
-                if op == code::SYNC {
-                    leading.core.sync(link, &mut leading.out);
-                } else {
-                    let owner = leading.owner(link, observer);
-                    let origin = Origin::Elsewhere { owner, caller: leading.caller(ids) };
-                    let own = PrepRequest::own(session, op, &body);
-                    self.decide(PrepRequest { cxid, origin, ..own }, cx, out);
-                }
-                buffer_pool::recycle_boxed(body);
-            }
+            LeaderOutput::Request { link, packet } => self.on_forwarded(link, packet, cx, out),
             LeaderOutput::Touch { sessions, .. } => self.role.touch_all(&sessions, cx.now.mono),
             LeaderOutput::Revalidate { link, observer, session, timeout, has_barrier } => {
                 let touch = SessionTouch { session_id: session, timeout };
@@ -249,6 +232,33 @@ impl Replica {
             }
             LeaderOutput::StepDown { reason } => self.leave(&reason, out),
         }
+    }
+
+    /// Prepares a learner's request straight from its packet.
+    fn on_forwarded(&mut self, link: LinkId, packet: QuorumPacket, cx: Cx<'_>, out: &mut Outputs) {
+        let QuorumPacket { zxid: observer, data, authinfo, .. } = packet;
+        let (Role::Leading(leading), Some(data)) = (&mut self.role, data) else { return };
+        let ForwardedRequest { session_id: session, cxid, op, body } =
+            ForwardedRequest::read(&data).expect("the core has checked the request");
+        leading.authority.iter_mut().for_each(|a| a.sessions.renew(session, cx.now.mono));
+        // This leader is handing over, so it drops the request, which the learner submits to the
+        // next leader. It drops a `sync` too, or that would overtake a dropped write.
+        if !leading.may_propose() {
+            return;
+        }
+        if op == code::SYNC {
+            leading.core.sync(link, &mut leading.out);
+        } else {
+            let owner = leading.owner(link, observer);
+            let caller = leading.caller(authinfo.unwrap_or_default());
+            let origin = Origin::Elsewhere { owner, caller };
+            self.decide(
+                PrepRequest { cxid, origin, ..PrepRequest::own(session, op, body) },
+                cx,
+                out,
+            );
+        }
+        buffer_pool::recycle_shared(data);
     }
 
     /// A quorum has acknowledged NEWLEADER, so this server begins to propose and to serve.

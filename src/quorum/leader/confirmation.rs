@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::{LeaderCore, LeaderOutput, Learner, LinkId, Stage};
+use super::{LeaderCore, LeaderOutput, Learner, LinkId, Stage, broadcast, learners};
 use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::Record;
 use crate::wire::quorum::{QuorumPacket, Revalidated, packet};
@@ -190,10 +190,9 @@ impl LeaderCore {
             let Confirmations { sent, confirmed, .. } = self.confirmations;
             if confirmed == sent {
                 self.confirmations.sent += 1;
-                for link in self.links(|l: &Learner| l.stage == Stage::Active && !l.observer) {
-                    let ping = self.confirmations.ping();
-                    out.extend(ping.map(|packet| LeaderOutput::Send { link, packet }));
-                }
+                let is_asked = |l: &Learner| l.stage == Stage::Active && !l.observer;
+                let ping = || self.confirmations.ping().expect("a round in flight");
+                broadcast(&learners::links(&self.learners, is_asked), ping, out);
                 continue;
             }
             let echoed = self.sids(|l| l.echoed_round == sent);

@@ -40,6 +40,7 @@ impl Scene {
         };
         let sent = self.out.drain(..).filter_map(|output| match output {
             LeaderOutput::Send { link: to, packet } if to == link => show(packet),
+            LeaderOutput::Broadcast { links, packet } if links.contains(&link) => show(packet),
             _ => None,
         });
         sent.collect()

@@ -132,7 +132,7 @@ impl LeaderCore {
             self.extend_deadline(now);
             self.version_config(out);
             out.push(LeaderOutput::SetAcceptedEpoch(self.epoch));
-            for link in self.links(|l| l.stage == Stage::AwaitsEpoch) {
+            for &link in &*learners::links(&self.learners, |l| l.stage == Stage::AwaitsEpoch) {
                 self.send_leader_info(link, out);
             }
         }

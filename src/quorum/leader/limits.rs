@@ -196,6 +196,7 @@ mod tests {
                 learner.stage = Stage::Active;
                 learner.undoes = is_ours;
             }
+            core.forwarding = crate::quorum::learners::Forwarding::of(&core.learners);
             let zxid = epoch_start(1) + 1;
             let mut out = Vec::new();
             core.propose(zxid, Arc::from(&b"txn"[..]), &mut out);

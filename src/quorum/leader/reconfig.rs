@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{LeaderCore, LeaderOutput, Learner, Outstanding};
+use super::{LeaderCore, LeaderOutput, Learner, Outstanding, broadcast};
 use crate::config::{Hostnames, PeerAddress, QuorumConfig};
 use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::epoch_start;
@@ -74,16 +74,14 @@ impl LeaderCore {
         out: &mut Vec<LeaderOutput>,
     ) {
         let designated = self.activate_config(pending, out);
-        for (link, learner) in self.learners.iter().filter(|(_, l)| l.forwarding()) {
-            let packet = if learner.observer {
-                let data = write_inform_and_activate(designated, done.proposal.payload());
-                QuorumPacket::new(packet::INFORM_AND_ACTIVATE, done.zxid, data)
-            } else {
-                let data = designated.to_be_bytes().to_vec();
-                QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, done.zxid, data)
-            };
-            out.push(LeaderOutput::Send { link: *link, packet });
-        }
+        let commit =
+            || QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, done.zxid, designated.to_be_bytes());
+        let inform = || {
+            let data = write_inform_and_activate(designated, done.proposal.payload());
+            QuorumPacket::new(packet::INFORM_AND_ACTIVATE, done.zxid, data)
+        };
+        broadcast(&self.forwarding.followers, commit, out);
+        broadcast(&self.forwarding.observers, inform, out);
     }
 
     /// Whether the pending configuration, which is decided, is kept here as the one in force.

@@ -371,8 +371,8 @@ fn learners_are_told_before_later_commits_and_each_in_its_way() {
     let mut kinds = BTreeMap::new();
     for output in &scene.out {
         match output {
-            LeaderOutput::Send { link, packet } if packet.kind != packet::PROPOSAL => {
-                kinds.insert(*link, packet.kind);
+            LeaderOutput::Broadcast { links, packet } if packet.kind != packet::PROPOSAL => {
+                kinds.extend(links.iter().map(|link| (*link, packet.kind)));
             }
             _ => {}
         }

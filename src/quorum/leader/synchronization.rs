@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use super::{LeaderCore, LeaderOutput, Learner, LinkId, OnDisk, Phase, Stage, learners};
+use super::{
+    Forwarding, LeaderCore, LeaderOutput, Learner, LinkId, OnDisk, Phase, Stage, learners,
+};
 use crate::wire::epoch_start;
 
 /// Begins the sync of a learner, if it has acknowledged the epoch.
@@ -32,6 +34,7 @@ impl LeaderCore {
         let Stage::AwaitsHistory { peer } = learner.stage else { return };
         let peer = learner.begin_sync(peer, now);
         let (sid, observer) = (learner.sid, learner.observer);
+        self.forwarding = Forwarding::of(&self.learners);
         out.push(LeaderOutput::Synchronize { link, sid, peer, disk });
         let newleader = learners::newleader(self.epoch, Arc::clone(&self.config_text));
         out.push(LeaderOutput::Send { link, packet: newleader });
@@ -88,8 +91,7 @@ impl LeaderCore {
         if let Some(pending) = self.pending.take() {
             self.activate_config(pending, out);
         }
-        let synced: Vec<LinkId> = self.links(|l| l.stage == Stage::Synced);
-        for link in synced {
+        for &link in &*learners::links(&self.learners, |l| l.stage == Stage::Synced) {
             self.activate(link, now, out);
         }
     }
