@@ -252,7 +252,7 @@ impl Replica {
             let owner = leading.owner(link, observer);
             let caller = leading.caller(authinfo.unwrap_or_default());
             let origin = Origin::Elsewhere { owner, caller };
-            self.decide(
+            self.propose_request(
                 PrepRequest { cxid, origin, ..PrepRequest::own(session, op, body) },
                 cx,
                 out,
@@ -293,7 +293,7 @@ impl Replica {
         self.inherit_sessions(cx);
         if self.recovery.rollback_floor().is_some() {
             // A transaction without effect moves all servers past the discarded zxids.
-            self.decide(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
+            self.propose_request(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
         }
         self.advance_id(out);
         self.on_epoch_established(epoch, cx, out);

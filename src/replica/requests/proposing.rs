@@ -15,7 +15,7 @@ const EXPIRIES_PER_TICK: usize = 64;
 
 impl Replica {
     /// Turns a request into a transaction, and sends that to the log and the learners.
-    pub(in crate::replica) fn decide(
+    pub(in crate::replica) fn propose_request(
         &mut self,
         request: PrepRequest<'_>,
         cx: Cx<'_>,
@@ -145,7 +145,7 @@ impl Replica {
             log::info!("Expiring session {session:#x}, timeout of {timeout}ms exceeded");
             self.metrics.stale_sessions_expired.add(1);
             let close = PrepRequest::own(session, code::CLOSE_SESSION, &[]);
-            self.decide(close, cx, out);
+            self.propose_request(close, cx, out);
         }
     }
 
@@ -161,7 +161,7 @@ impl Replica {
             let mut body = Vec::new();
             body.put_str(&path);
             let delete = PrepRequest::own(0, code::DELETE_CONTAINER, &body);
-            self.decide(delete, cx, out);
+            self.propose_request(delete, cx, out);
         }
     }
 }
