@@ -94,7 +94,7 @@ impl Entry {
     fn password(&self, session: i64) -> [u8; 16] {
         match self {
             Self::Java => generate_password(session),
-            Self::Secret(key) => hmac(key, &session.to_be_bytes()),
+            Self::Secret(key) => password_from(key, session),
         }
     }
 
@@ -151,6 +151,10 @@ impl SessionSecrets {
     pub fn fingerprints(&self) -> Vec<String> {
         self.0.iter().map(Entry::fingerprint).collect()
     }
+}
+
+pub(super) fn password_from(secret: &[u8], session: i64) -> [u8; 16] {
+    hmac(secret, &session.to_be_bytes())
 }
 
 /// HMAC-SHA-256 (RFC 2104), truncated to 128 bits.

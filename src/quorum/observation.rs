@@ -14,6 +14,10 @@ pub enum Observation<'a> {
         learner: i64,
     },
     Applied(Rule),
+    /// This server has rejected a password for a session that it knows to be open.
+    PasswordRejected {
+        session: i64,
+    },
 }
 
 /// The rules by which a learner discards or refuses data.

@@ -175,6 +175,11 @@ impl Replica {
                     self.on_master_identity(&packet, out);
                     continue;
                 }
+                (packet::SESSION_KEY, Role::Following(_)) => {
+                    self.on_masters_key(&packet, cx, out);
+                    continue;
+                }
+                (packet::NEWLEADER, Role::Following(_)) => self.on_key_due(cx, out),
                 (packet::DIFF, Role::Following(_)) => {
                     log::info!("Getting a diff from the leader {:#x}", packet.zxid);
                     self.apply_uncommitted(i64::MAX, out);

@@ -151,6 +151,7 @@ impl Replica {
         while let Some(packet) = packets.next() {
             if packets.as_slice().first().is_some_and(|next| is_superseded(&packet, next))
                 || self.identify_learner(link, &packet, out)
+                || self.review_learners_key(link, &packet, cx, out)
                 || self.take_learner_report(link, &packet, cx, out)
                 || self.monitor_learner(link, &packet, out)
             {
@@ -296,6 +297,7 @@ impl Replica {
             self.propose_request(PrepRequest::own(0, code::CLOSE_SESSION, &[]), cx, out);
         }
         self.advance_id(out);
+        self.take_charge_of_key(cx, out);
         self.on_epoch_established(epoch, cx, out);
         self.report_role("leader", "broadcast", out);
         if self.settings.leader_serves {
@@ -317,6 +319,7 @@ impl Replica {
         out: &mut Outputs,
     ) {
         self.metrics.revalidate_count.add(1);
+        self.key.on_resumed(session_id, cx.now.mono);
         let Role::Leading(leading) = &mut self.role else { return };
         let owner = leading.owner(link, observer);
         let take_over = |a: &mut Sequencer| a.take_over(session_id, timeout, owner, cx.now.mono);

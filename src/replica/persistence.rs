@@ -35,6 +35,7 @@ pub(super) enum LogMark {
     Joined,
     MemberState,
     EnsembleId,
+    SessionKey,
     /// The configuration with this version is stored as the committed one.
     Config(i64),
     /// The log was truncated, or replaced by the leader's snapshot.
@@ -122,6 +123,7 @@ impl LogTracker {
             | LogMark::Joined
             | LogMark::MemberState
             | LogMark::EnsembleId
+            | LogMark::SessionKey
             | LogMark::Drained
             | LogMark::Rolled
             | LogMark::Probe => 0,

@@ -2,6 +2,7 @@
 //! session is attached to which client connection of this server.
 
 pub(super) mod expiry;
+pub(super) mod key;
 mod local;
 mod reconnecting;
 
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 
 use super::Cx;
 use super::outputs::{Output, Outputs};
-use crate::auth::session_secrets::{SessionSecrets, Verdict};
+use crate::auth::session_passwords::Passwords;
+use crate::auth::session_secrets::Verdict;
 use crate::pipeline::{CloseReason, ConnId, ToIo};
 use crate::session::activity::Activity;
 use crate::session::lease::{closes_at, new_connection_closes_at};
@@ -56,12 +58,12 @@ pub(super) struct Connections {
     /// The pending barriers by session and connection, with the session's moves since each began.
     barriers: BTreeMap<(i64, ConnId), u32>,
     pub activity: Activity,
-    secrets: SessionSecrets,
+    pub passwords: Passwords,
 }
 
 impl Connections {
-    pub fn new(secrets: SessionSecrets) -> Self {
-        Self { secrets, ..Self::default() }
+    pub fn new(passwords: Passwords) -> Self {
+        Self { passwords, ..Self::default() }
     }
 
     pub fn get(&self, session: i64) -> Option<&Connection> {
@@ -86,7 +88,7 @@ impl Connections {
     }
 
     fn verify_password(&mut self, conn: ConnId, session: i64, password: &[u8]) -> Verdict {
-        let verdict = self.secrets.verify(session, password);
+        let verdict = self.passwords.verify(session, password);
         if let Some(connecting) = self.connecting.get_mut(&conn) {
             connecting.has_old_password = verdict == Verdict::Old;
         }
@@ -94,7 +96,7 @@ impl Connections {
     }
 
     fn count_old_passwords(&self) -> usize {
-        match self.secrets.has_secret() {
+        match self.passwords.secrets.has_secret() {
             true => self.by_session.iter().filter(|(_, it)| it.has_old_password).count(),
             false => 0,
         }
@@ -128,7 +130,7 @@ impl Connections {
             has_old_password: request.is_some_and(|it| it.has_old_password),
         };
         self.by_session.insert(session, connection);
-        let passwd = self.secrets.issue(session);
+        let passwd = self.passwords.issue(session);
         out.io.push(conn, ToIo::Session { conn, session, timeout_ms, passwd });
     }
 

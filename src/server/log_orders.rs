@@ -6,6 +6,7 @@
 use crate::replica::LogOrder;
 use crate::storage::state::ensemble_id::StoredEnsemble;
 use crate::storage::{LogCommand, MemberState};
+use crate::wire::session_key::SessionKey;
 use crate::wire::{Put, Reader};
 
 /// A larger transaction is shared instead of copied.
@@ -19,6 +20,7 @@ pub enum Packed<T = LogOrder> {
     Appends(Appends),
     MemberState(Box<MemberState>),
     EnsembleId(StoredEnsemble),
+    SessionKey(Box<SessionKey>),
     Other(T),
 }
 
@@ -89,7 +91,9 @@ mod tests {
             let expected = format!("{orders:?}");
             let unpacked = pack(orders).into_iter().flat_map(|packed| match packed {
                 Packed::Appends(run) => run.iter().map(|(zxid, txn)| append(zxid, txn)).collect(),
-                Packed::MemberState(_) | Packed::EnsembleId(_) => unreachable!(),
+                Packed::MemberState(_) | Packed::EnsembleId(_) | Packed::SessionKey(_) => {
+                    unreachable!()
+                }
                 Packed::Other(order) => {
                     assert!(small_append(&order).is_none());
                     vec![order]

@@ -1,6 +1,6 @@
 //! The files that IronKeeper adds to Java's: `memberState`, `highWatermark`, `lastLog` and its
-//! copy, `ensembleId`, `epochFloor`, `restoreTarget` and `standaloneAfter`. `startup.rs` has their
-//! joint invariants.
+//! copy, `ensembleId`, `epochFloor`, `restoreTarget`, `sessionKey` and `standaloneAfter`.
+//! `startup.rs` has their joint invariants.
 
 pub(super) mod damage;
 pub mod ensemble_id;
@@ -9,6 +9,7 @@ pub(crate) mod last_log;
 pub(super) mod member_state;
 mod membership_history;
 pub(crate) mod restore_target;
+pub mod session_key;
 pub(super) mod standalone_run;
 pub(super) mod startup;
 pub(super) mod watermark;

@@ -51,6 +51,7 @@ mod rng;
 mod rounds;
 mod runs;
 mod server;
+mod session_key;
 mod slow_disks;
 mod sole_voter;
 mod trace;

@@ -99,6 +99,7 @@ impl Replica {
     ) {
         if packet.kind == packet::NEWLEADER {
             self.on_history_sent(link, out);
+            self.send_key(link, out);
         }
         out.send(link, packet);
         let (Some(failover), packet::UPTODATE) = (&self.failover, packet.kind) else { return };

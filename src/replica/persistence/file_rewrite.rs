@@ -43,6 +43,7 @@ impl Replica {
             self.identity.iter().for_each(|tracker| tracker.save_again(out));
             self.epochs.rewrite_files(&mut self.log, out);
         }
+        self.save_key(out);
         true
     }
 

@@ -56,10 +56,17 @@ impl Replica {
         if !self.settings.local_sessions_upgrading {
             return Some(ErrorCode::EphemeralOnLocalSession);
         }
-        log::info!("Upgrading session {session:#x}");
-        let timeout_ms = self.role.sessions_mut()?.upgrade_session(session, cx.now.mono)?;
-        self.make_global(session, timeout_ms, Origin::Nobody, cx, out);
+        self.upgrade(session, cx, out);
         None
+    }
+
+    /// Makes a session global, if it is local.
+    pub(super) fn upgrade(&mut self, session: i64, cx: Cx<'_>, out: &mut Outputs) {
+        let sessions = self.role.sessions_mut();
+        if let Some(timeout_ms) = sessions.and_then(|it| it.upgrade_session(session, cx.now.mono)) {
+            log::info!("Upgrading session {session:#x}");
+            self.make_global(session, timeout_ms, Origin::Nobody, cx, out);
+        }
     }
 
     // ---- read-only ----------------------------------------------------------------------------

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use super::{Reconnect, close_unserved};
 use crate::auth::session_secrets::Verdict;
 use crate::pipeline::{CloseReason, ConnId};
+use crate::quorum::observation::Observation;
 use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::session::Owner;
 use crate::wire::proto::ConnectRequest;
@@ -26,23 +27,28 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let ConnectRequest { session_id: session, timeout: timeout_ms, .. } = *request;
+        let is_local = self.is_local_session(session);
+        // Without a leader, this server may have missed a change of the session key.
+        if !is_local && !self.role_serves() {
+            return close_unserved(conn, out);
+        }
         let password = request.passwd.as_deref().unwrap_or_default();
         let verdict = self.connections.verify_password(conn, session, password);
-        // Java closes the session's connection even if the password is wrong. With a session secret
-        // that must not happen, or anyone who knows a session ID could disconnect its client.
-        if verdict != Verdict::Wrong || !self.settings.auth.session_secrets.has_secret() {
-            self.connections.close(session, CloseReason::ClientReconnected, out);
+        if verdict == Verdict::Wrong {
+            // Java also closes the session's connection, so anyone could disconnect its client.
+            log::warn!("Incorrect password from {addr} for session {session:#x}");
+            if is_local || cx.db.tree.sessions().contains_key(&session) {
+                Observation::PasswordRejected { session }.report();
+            }
+            return self.connections.finish_reopen(conn, session, timeout_ms, false, out);
         }
         if verdict == Verdict::Old {
             log::info!("Old password from {addr} for session {session:#x}");
-        } else if verdict == Verdict::Wrong {
-            log::warn!("Incorrect password from {addr} for session {session:#x}");
-            return self.connections.finish_reopen(conn, session, timeout_ms, false, out);
         }
+        self.connections.close(session, CloseReason::ClientReconnected, out);
         let now = cx.now.mono;
-        // A role that does not serve yet does not know the sessions.
+        self.key.on_resumed(session, now);
         let Some(sessions) = self.role.sessions_mut() else { return close_unserved(conn, out) };
-        let is_local = sessions.is_local(session);
         let valid = if is_local {
             sessions.touch_session(session, timeout_ms, now)
         } else {

@@ -60,16 +60,14 @@ fn a_learner_without_a_barrier_is_answered_after_the_earlier_writes_of_the_sessi
     }
 }
 
-/// Without a secret, anyone can compute the right password, and Java closes that connection too.
 #[test]
-fn a_wrong_password_is_refused_and_with_a_secret_leaves_the_session_connected() {
-    for (file, stays) in [("java", false), ("0123456789abcdefghijklmnopqrstuvwxyz", true)] {
+fn a_wrong_password_is_refused_and_leaves_the_session_connected() {
+    for file in ["java", "0123456789abcdefghijklmnopqrstuvwxyz"] {
         let mut bench = with_secrets(&SessionSecrets::parse(file.as_bytes()).unwrap());
         let session = bench.open_session();
         bench.resume_on(OTHER, session, [0; 16]);
         let told = bench.told();
-        assert!(matches!(told.last(), Some(ToIo::Session { conn: OTHER, session: 0, .. })));
-        assert_eq!(matches!(told[0], ToIo::Close { conn: CONN, .. }), !stays);
+        assert!(matches!(told[..], [ToIo::Session { conn: OTHER, session: 0, .. }]));
         assert_eq!(bench.replica().old_session_passwords(), 0);
     }
 }

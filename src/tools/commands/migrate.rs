@@ -9,6 +9,7 @@ mod defaults;
 mod plan;
 mod rollback;
 mod saved;
+mod session_key;
 mod status;
 mod summary;
 mod switch;

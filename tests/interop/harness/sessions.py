@@ -1,6 +1,7 @@
 """Opens, moves and checks sessions over raw connections."""
 
 import contextlib
+import signal
 
 import wire
 from harness import tree
@@ -26,6 +27,16 @@ def closed(connection, deadline=20):
     while connection.socket.recv(4096):
         pass
     return True
+
+
+def turn_key_off(server, connection):
+    """As the manual says before Java replaces a standalone server. Returns the session's new
+    connection, which has Java's password."""
+    server.process.send_signal(signal.SIGUSR2)
+    assert closed(connection)
+    connection = connect(server, tree.LONG_LIVED, connection)
+    server.wait_logged("Session key is off")
+    return connection
 
 
 def exists(connection, path):

@@ -1,16 +1,19 @@
-"""`sessionSecretFile`: rotation with real clients, wrong passwords, files and reports."""
+"""The session key and `sessionSecretFile`: changes under real clients, wrong passwords, files and
+reports."""
 
 import contextlib
 import hmac
+import json
 import os
 import re
+import signal
 import subprocess
 from types import SimpleNamespace
 
 import pytest
 
 import wire
-from harness import ensembles, sessions, shells, tree, zk
+from harness import ensembles, releases, sessions, shells, tree, zk
 from harness.operator_commands import FAILED, INVALID, Cluster, run, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -24,7 +27,8 @@ MISMATCH = "Session secret mismatch"
 def password(entry, session):
     """Computed independently, since members of different releases must agree on it."""
     if entry != JAVA:
-        return hmac.digest(entry.encode(), wire.i64(session), "sha256")[:16]
+        key = entry if isinstance(entry, bytes) else entry.encode()
+        return hmac.digest(key, wire.i64(session), "sha256")[:16]
     seed, result = session ^ 0xB3415C00 ^ 0x5DEECE66D, b""
     for _ in range(4):
         seed = (seed * 0x5DEECE66D + 11) % (1 << 48)
@@ -79,6 +83,17 @@ def connected(cluster):
     return {(port, int(id, 16)) for port, id in re.findall(r":(\d+)\[.*sid=0x(\w+)", text)}
 
 
+def key_of(server):
+    return (server.version_2 / "sessionKey").read_bytes()[:32]
+
+
+def wait_for_key(servers, phase):
+    def phases():
+        return {json.loads(it.http("/commands/member_status")[2])["session_key"] for it in servers}
+
+    zk.wait_for(f"the key to be {phase}", lambda: phases() == {phase}, 60)
+
+
 @contextlib.contextmanager
 def real_clients(cluster):
     """Yields the sessions of four client libraries, each of which keeps an ephemeral znode."""
@@ -117,6 +132,7 @@ def real_clients(cluster):
 def test_rolling_restarts_keep_the_sessions_of_real_clients(lab, change):
     old, new = {"enable": (JAVA, NEW), "rotate": (OLD, NEW), "disable": (OLD, JAVA)}[change]
     cluster = start_cluster(lab, {old} - {JAVA})
+    wait_for_key(cluster.servers, "on" if old == JAVA else "off")
     with real_clients(cluster) as owners:
 
         def wait_for_clients(stale=frozenset()):
@@ -138,11 +154,75 @@ def test_rolling_restarts_keep_the_sessions_of_real_clients(lab, change):
         wait_for_clients(stale)
         assert column(cluster, "old_session_passwords") == [0, 0, 0]
         roll(*{new} - {JAVA})
+        wait_for_key(cluster.servers, "on" if new == JAVA else "off")
         for server in cluster.servers:
             assert "Incorrect password" not in server.log.read_text()
             fresh = sessions.connect(server)
-            assert fresh.password == password(new, fresh.session)
+            assert fresh.password == password(key_of(server) if new == JAVA else new, fresh.session)
             assert resume(server, fresh.session, password(old, fresh.session)).session == 0
+
+
+@pytest.mark.long("release-unannounced", "java-announced")
+@pytest.mark.parametrize("how", ["announced", "unannounced"])
+@pytest.mark.parametrize("other", ["release", "java"])
+def test_real_clients_keep_their_sessions_without_the_key_and_back(lab, long, other, how):
+    """Once the key is off, the leader may fail at any step."""
+    cluster = start_cluster(lab, [])
+    servers = cluster.servers
+    wait_for_key(servers, "on")
+    with real_clients(cluster) as owners:
+        if how == "announced":
+            servers[0].process.send_signal(signal.SIGUSR2)
+            wait_for_key(servers, "off")
+        earlier = (zk.JAVA, None) if other == "java" else (zk.OURS, releases.binary(releases.LAST))
+        for kind, program in (earlier, (zk.OURS, None)):
+            for server in servers if long else servers[:1]:
+                server.stop()
+                leader = ensembles.wait_leader_among([it for it in servers if it is not server])
+                if how == "announced":
+                    leader.kill()
+                server.program = program
+                server.become(kind).start()
+                if how == "announced":
+                    leader.start()
+                cluster.ensemble.wait_serving()
+                zk.wait_for("clients", lambda: owners <= {id for _, id in connected(cluster)})
+        wait_for_key(servers, "on")
+    logs = "".join(server.log.read_text() for server in servers)
+    assert "Incorrect password" not in logs
+    assert ("Waiting for clients to get Java's session passwords" in logs) == (how == "unannounced")
+
+
+def test_the_key_protects_sessions_and_is_never_shown(lab, monkeypatch):
+    monkeypatch.setenv("RUST_LOG", "trace")
+    cluster = start_cluster(lab, [], observers=[1], config={"failoverTimeoutMs": 5000})
+    wait_for_key(cluster.servers, "on")
+    key = key_of(cluster[1])
+    owner = sessions.write_through(cluster[1], "/lock")
+    assert owner.password == password(key, owner.session)
+    for server in cluster.servers:
+        assert resume(server, owner.session, password(JAVA, owner.session)).session == 0
+        assert (server.version_2 / "sessionKey").stat().st_mode & 0o777 == 0o600
+    assert sessions.exists(owner, "/lock") == 0
+
+    cluster.run("backup", lab.directory / "backup")
+    files = [it for it in lab.directory.rglob("*") if it.is_file() and it.name != "sessionKey"]
+    shown = [it.read_bytes() for it in files]
+    shown += [cluster[1].http("/commands/member_status")[2], check(cluster[1])]
+    for form in (key, key.hex().encode(), str(list(key))[1:40].encode()):
+        assert not any(form in (it.encode() if isinstance(it, str) else it) for it in shown)
+
+
+def test_a_standalone_server_keeps_the_sessions_that_another_program_has_opened(lab):
+    server = lab.server(zk.OURS).start()
+    server.stop()
+    server.program = releases.binary(releases.LAST)
+    owner = sessions.write_through(server.start(), "/lock")
+    server.stop()
+    server.program = None
+    assert sessions.connect(server.start(), like=owner).session == owner.session
+    zk.wait_for("the key", lambda: server.log.read_text().count("Session key is on") == 2)
+    assert sessions.connect(server, like=owner).session == owner.session
 
 
 def assert_wrong_passwords_are_rejected(server, owner):

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from harness import javatools, tree, zk
+from harness import javatools, sessions, tree, zk
 
 SNAPSHOTS_OFTEN = ["-Dzookeeper.snapCount=100"]
 COMPRESSIONS = ["", "gz", "snappy"]
@@ -53,7 +53,11 @@ def test_sessions_live_on(lab, kind):
     """A session of one server is taken up on the other with its password, ephemerals in place."""
     for writer, reader in ((kind, zk.JAVA), (zk.JAVA, kind)):
         server = lab.server(writer, tree.CONFIG, tree.FLAGS).start()
-        old = tree.write(server)[0]
+        old, *others = tree.write(server)
+        for other in others:
+            other.end()
+        if writer == zk.OURS:
+            old = sessions.turn_key_off(server, old)
         server.kill()
         server.become(reader).start()
         again = tree.wire.Connection(server.address, "again", [])

@@ -81,6 +81,7 @@ pub enum Refusal {
     UnreadableLog,
     SecretBeforeMigration,
     SecretBeforeRollback,
+    SessionKeyInUse,
 }
 
 /// How the operator completes a migration.
@@ -200,6 +201,9 @@ const SECRET_BEFORE_MIGRATION: &str = "Clients may lose their sessions: sessionS
 const SECRET_BEFORE_ROLLBACK: &str = "Clients may lose their sessions: sessionSecretFile is set, \
     but Java ignores it. Rotate every member to the entry 'java', and remove the setting. To \
     accept the loss instead, stop this server, and repeat the command";
+const SESSION_KEY_IN_USE: &str = "Clients may lose their sessions: the session key is not off \
+    yet. Repeat the command once the ensemble has a stable leader. To accept the loss instead, \
+    stop this server, and repeat the command";
 const RESTART_AS_USUAL: &str = "restart the server as usual, and repeat the command to verify it. \
     Any start through Java's launch script runs IronKeeper until you pass --rollback. A supervisor \
     that bypasses the script needs this command line";
@@ -275,6 +279,7 @@ impl Refusal {
             Self::JavaRemoved => "Java has been removed. Install it again first".into(),
             Self::UnreadableLog => UNREADABLE_LOG.into(),
             Self::SecretBeforeMigration => SECRET_BEFORE_MIGRATION.into(),
+            Self::SessionKeyInUse => SESSION_KEY_IN_USE.into(),
             Self::SecretBeforeRollback => SECRET_BEFORE_ROLLBACK.into(),
         }
     }

@@ -1,0 +1,440 @@
+//! Shares the session key among the servers, and takes it through the phases of `session/key.rs`.
+//! Only a leader or a standalone server decides. Each learner stores its master's key, and reports
+//! that; an observer master relays in both directions.
+
+use std::collections::BTreeMap;
+
+use crate::pipeline::CloseReason;
+use crate::quorum::leader::LinkId;
+use crate::replica::{Cx, LinkCommand, LogMark, LogOrder, Outputs, Replica, Role};
+use crate::session::key::{Drain, Progress, next_phase, reconcile};
+use crate::storage::LogCommand;
+use crate::wire::Record;
+use crate::wire::identity::Identity;
+use crate::wire::quorum::{LearnerInfo, QuorumPacket, packet};
+use crate::wire::session_key::{KeyReport, Phase, Secret, SessionKey, SessionSet};
+
+/// How long a candidate tries to form a quorum without the servers that lack the key, ms.
+const QUORUM_WAIT_MS: i64 = 1_000;
+/// How long a refused server keeps the key off, so that its next attempt succeeds, ms.
+const REFUSAL_MEMORY_MS: i64 = 60_000;
+/// How often a drain is checked, ms.
+const DRAIN_CHECK_MS: i64 = 100;
+
+/// What a server needs to use the session key.
+pub struct BootKey {
+    pub stored: Option<SessionKey>,
+    /// A random secret, for an ensemble that has none.
+    pub secret: Secret,
+    /// `sessionSecretFile` is set, so the ensemble must not use the key.
+    pub declines: bool,
+}
+
+struct Learner {
+    sid: i64,
+    /// `None` if it runs a program without the key.
+    report: Option<KeyReport>,
+    /// It has been sent the history, so it is sent each version of the key.
+    has_history: bool,
+}
+
+/// This server as a learner on one link.
+struct Uplink {
+    link: LinkId,
+    has_masters_key: bool,
+    last_report: KeyReport,
+}
+
+/// Times are monotonic ms.
+#[derive(Default)]
+pub(in crate::replica) struct KeyTracker {
+    /// Without it, the replica knows no key, like Java's.
+    secret: Option<Secret>,
+    declines: bool,
+    /// May have closed links, until the next report.
+    learners: BTreeMap<LinkId, Learner>,
+    /// When each server without the key was last refused.
+    refused: BTreeMap<i64, i64>,
+    /// When this server first refused one as a candidate.
+    quorum_wait_began: Option<i64>,
+    uplink: Option<Uplink>,
+    drain: Option<Drain>,
+    next_check: Option<i64>,
+}
+
+impl KeyTracker {
+    pub fn new(boot: &BootKey) -> Self {
+        Self { secret: Some(boot.secret), declines: boot.declines, ..Self::default() }
+    }
+
+    pub fn is_supported(&self) -> bool {
+        self.secret.is_some()
+    }
+
+    pub fn next_deadline(&self) -> Option<i64> {
+        self.next_check
+    }
+
+    pub fn on_resumed(&mut self, session: i64, now: i64) {
+        if let Some(drain) = &mut self.drain {
+            drain.resumed(session, now);
+        }
+    }
+}
+
+fn key_packet(key: &SessionKey) -> QuorumPacket {
+    QuorumPacket::new(packet::SESSION_KEY, 0, key.to_bytes())
+}
+
+fn report_packet(report: &KeyReport) -> QuorumPacket {
+    QuorumPacket::new(packet::KEY_REPORT, 0, report.to_bytes())
+}
+
+impl Replica {
+    pub fn session_key_phase(&self) -> Phase {
+        self.connections.passwords.phase()
+    }
+
+    fn key(&self) -> Option<&SessionKey> {
+        self.connections.passwords.key.as_ref()
+    }
+
+    /// This server is about to be replaced by a program without the key.
+    pub(in crate::replica) fn decline_key(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.key.declines = true;
+        let phase = self.session_key_phase().name();
+        log::info!("Session key is {phase}, and is disabled until this server restarts");
+        self.advance_key(cx, out);
+    }
+
+    /// Call when anything may have changed that a phase or a report depends on.
+    pub(in crate::replica) fn advance_key(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.key.next_check = None;
+        if let Role::Following(_) = self.role {
+            return self.report_to_master(out);
+        }
+        while self.role_serves()
+            && let Some(key) = self.next_key(cx)
+        {
+            self.adopt_key(key, cx, out);
+        }
+    }
+
+    fn next_key(&mut self, cx: Cx<'_>) -> Option<SessionKey> {
+        let secret = self.key.secret?;
+        let report = self.key_report();
+        let is_stored = report.version == self.key().map_or(0, |key| key.version);
+        let has_stored = |sid: i64| is_stored && report.servers.contains(&sid);
+        let is_quorum =
+            self.settings.quorum.is_none() || self.membership.verifier().is_quorum(has_stored);
+        let progress = Progress {
+            is_declined: report.declines,
+            is_stored_by_all: is_stored && self.member_ids().all(has_stored),
+            is_stored_by_quorum: is_quorum && !self.log.is_pending(LogMark::SessionKey),
+            is_drained: self.is_drained(cx),
+        };
+        let phase = next_phase(self.session_key_phase(), progress)?;
+        let Some(key) = self.key().map(|key| key.in_phase(phase)) else {
+            let exempt = SessionSet::default();
+            return Some(SessionKey { secret, version: 1, phase: Phase::Off, exempt });
+        };
+        let exempt = match phase {
+            // The tracker also has the sessions that are only proposed.
+            Phase::Starting => self.role.sequencer()?.sessions.global().ids().collect(),
+            Phase::On => key.exempt.union(&report.exempt),
+            _ => return Some(key),
+        };
+        Some(SessionKey { exempt, ..key })
+    }
+
+    fn member_ids(&self) -> impl Iterator<Item = i64> {
+        let memberships = [&self.membership.committed, &self.membership.last_seen];
+        memberships.into_iter().flat_map(|config| config.servers.keys().copied())
+    }
+
+    fn is_drained(&mut self, cx: Cx<'_>) -> bool {
+        let (Some(drain), Some(sequencer)) = (&self.key.drain, self.role.sequencer()) else {
+            return false;
+        };
+        self.key.next_check = Some(cx.now.mono + DRAIN_CHECK_MS);
+        let sessions = &*sequencer.sessions.global();
+        drain.is_complete(|session| sessions.contains(session), cx.now.mono)
+    }
+
+    /// An unlisted server with secrets of its own, such as that of `rehearse`, serves none of the
+    /// ensemble's clients. It neither gets the key nor turns it off.
+    fn takes_part(&self, learner: &Learner) -> bool {
+        learner.report.as_ref().is_none_or(|report| !report.declines)
+            || self.member_ids().any(|sid| sid == learner.sid)
+    }
+
+    /// The report about this server and its learners.
+    fn key_report(&mut self) -> KeyReport {
+        let (links, now) = (self.role.learner_links(), self.now);
+        self.key.learners.retain(|link, _| links.contains(link));
+        self.key.refused.retain(|_, at| now < *at + REFUSAL_MEMORY_MS);
+        let mut sum = KeyReport {
+            version: self.key().map_or(0, |key| key.version),
+            servers: vec![self.settings.my_id],
+            declines: self.key.declines || !self.key.refused.is_empty(),
+            exempt: self.connections.passwords.exempt_here.clone(),
+        };
+        for learner in self.key.learners.values().filter(|it| self.takes_part(it)) {
+            sum.declines |= learner.report.as_ref().is_none_or(|report| report.declines);
+            if let Some(report) = learner.report.as_ref().filter(|_| learner.has_history) {
+                sum.version = sum.version.min(report.version);
+                sum.servers.extend(&report.servers);
+                sum.exempt = sum.exempt.union(&report.exempt);
+            }
+        }
+        sum
+    }
+
+    /// Takes a version of the key, saves it, and sends it to the learners.
+    fn adopt_key(&mut self, key: SessionKey, cx: Cx<'_>, out: &mut Outputs) {
+        if self.key() == Some(&key) {
+            return;
+        }
+        let (before, phase) = (self.session_key_phase(), key.phase);
+        if phase != before {
+            log::info!("Session key is {}", phase.name());
+        }
+        for (link, learner) in &self.key.learners {
+            if learner.has_history && learner.report.is_some() && self.takes_part(learner) {
+                out.send(*link, &key_packet(&key));
+            }
+        }
+        self.connections.passwords.key = Some(key);
+        self.save_key(out);
+        self.key.drain = None;
+        self.connections.passwords.exempt_here = match phase {
+            Phase::Starting => self.local_sessions(cx).collect(),
+            _ => SessionSet::default(),
+        };
+        match phase {
+            Phase::Stopping => {
+                for session in Vec::from_iter(self.local_sessions(cx)) {
+                    self.prepare_local_session_for_drain(session, cx, out);
+                }
+            }
+            Phase::Draining => self.begin_drain(cx, out),
+            Phase::Off | Phase::Starting | Phase::On => {}
+        }
+    }
+
+    pub(in crate::replica) fn save_key(&mut self, out: &mut Outputs) {
+        if let Some(key) = self.key() {
+            out.session_key = Some(key.clone());
+            self.log.submit(LogMark::SessionKey, LogCommand::Flush, out);
+        }
+    }
+
+    /// Includes those of held connections, and those that are being upgraded.
+    fn local_sessions(&self, cx: Cx<'_>) -> impl Iterator<Item = i64> {
+        let tracked = self.role.sessions().and_then(|sessions| sessions.tables()[1]);
+        let attached = self.connections.list().into_keys();
+        let attached = attached.filter(move |id| !cx.db.tree.sessions().contains_key(id));
+        attached.chain(tracked.into_iter().flat_map(|table| table.ids()))
+    }
+
+    /// A local session would not survive the reconnect that gives it Java's password. If it could
+    /// later be upgraded, and so reach a server without the key, it is upgraded now.
+    pub(in crate::replica) fn prepare_local_session_for_drain(
+        &mut self,
+        session: i64,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        let key = self.connections.passwords.key_for(session);
+        if key.is_some_and(|key| key.phase == Phase::Stopping)
+            && self.settings.local_sessions_upgrading
+            && self.role_serves()
+            && self.waiting_for_leader().is_none()
+            && self.connections.get(session).is_none_or(|connection| !connection.is_closing)
+        {
+            self.upgrade(session, cx, out);
+        }
+    }
+
+    /// Disconnects the clients that have a password from the key. They get Java's as they resume.
+    fn begin_drain(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        for session in self.connections.list().into_keys() {
+            let is_global = match self.role.sessions() {
+                Some(sessions) => !sessions.is_local(session),
+                None => cx.db.tree.sessions().contains_key(&session),
+            };
+            if is_global && self.connections.passwords.key_for(session).is_some() {
+                self.connections.close(session, CloseReason::NewPassword, out);
+            }
+        }
+        if let Some(sequencer) = self.role.sequencer() {
+            let passwords = &self.connections.passwords;
+            let sessions = sequencer.sessions.global().ids();
+            let waiting = sessions.filter(|id| passwords.key_for(*id).is_some()).collect();
+            self.key.drain = Some(Drain::new(waiting, cx.now.mono));
+        }
+    }
+
+    /// A server without the key is about to serve, so waiting can save no more sessions.
+    fn abandon_key(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        if let Some(key) = self.key().filter(|key| key.phase != Phase::Off) {
+            self.adopt_key(key.in_phase(Phase::Off), cx, out);
+        }
+    }
+
+    // ---- as a master -----------------------------------------------------------------------
+
+    /// Call when this server begins to decide. It does not know how far an earlier drain has got.
+    pub(in crate::replica) fn take_charge_of_key(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.key.quorum_wait_began = None;
+        if let Some(key) = self.key().filter(|key| key.phase == Phase::Draining) {
+            self.adopt_key(key.in_phase(Phase::Draining), cx, out);
+        }
+        self.advance_key(cx, out);
+    }
+
+    /// Inspects a learner's packet. Returns whether the core must not see it.
+    pub(in crate::replica) fn review_learners_key(
+        &mut self,
+        link: LinkId,
+        packet: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        match packet.kind {
+            _ if !self.key.is_supported() => return false,
+            packet::FOLLOWERINFO | packet::OBSERVERINFO => {
+                return !self.admit_for_key(link, packet, cx, out);
+            }
+            packet::SESSION_KEY => {
+                if self.key.learners.contains_key(&link)
+                    && !self.role_serves()
+                    && let Ok(theirs) = packet.decode()
+                    && let Some(key) = reconcile(self.key(), theirs)
+                {
+                    self.adopt_key(key, cx, out);
+                }
+            }
+            packet::KEY_REPORT => {
+                if let Some(learner) = self.key.learners.get_mut(&link) {
+                    learner.report = packet.decode().ok();
+                    self.advance_key(cx, out);
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Refuses a server without the key while clients have passwords that it would reject. Returns
+    /// whether the learner may continue.
+    fn admit_for_key(
+        &mut self,
+        link: LinkId,
+        info: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let Ok(LearnerInfo { sid, .. }) = info.decode() else { return true };
+        let is_supported = Identity::of_packet(info).is_some_and(|it| it.supports_session_key);
+        if !is_supported && self.must_refuse(cx.now.mono) {
+            if self.key.refused.insert(sid, cx.now.mono).is_none() {
+                log::info!(
+                    "Waiting for clients to get Java's session passwords: server {sid} does not \
+                     support the session key, and can join after that"
+                );
+            }
+            self.role.learner_disconnected(link);
+            out.link(link, LinkCommand::Close);
+            self.advance_key(cx, out);
+            return false;
+        }
+        if !is_supported {
+            self.abandon_key(cx, out);
+        }
+        self.key.refused.remove(&sid);
+        let report = is_supported.then(KeyReport::default);
+        self.key.learners.insert(link, Learner { sid, report, has_history: false });
+        true
+    }
+
+    /// Service comes first: a candidate may need that server for its quorum.
+    fn must_refuse(&mut self, now: i64) -> bool {
+        self.session_key_phase() != Phase::Off
+            && (self.role_serves()
+                || now < *self.key.quorum_wait_began.get_or_insert(now) + QUORUM_WAIT_MS)
+    }
+
+    /// Call before NEWLEADER, so that the learner stores the key before it joins the epoch.
+    pub(in crate::replica) fn send_key(&mut self, link: LinkId, out: &mut Outputs) {
+        self.key.learners.entry(link).and_modify(|learner| learner.has_history = true);
+        if let (Some(learner), Some(key)) = (self.key.learners.get(&link), self.key())
+            && learner.report.is_some()
+            && self.takes_part(learner)
+        {
+            out.send(link, &key_packet(key));
+        }
+        self.key.next_check = Some(self.now);
+    }
+
+    // ---- as a learner ----------------------------------------------------------------------
+
+    /// Call for the master's first IDENTITY. The packets precede ACKEPOCH, so a candidate has the
+    /// keys of a quorum before it syncs any learner.
+    pub(in crate::replica) fn show_key_to_master(&mut self, is_foreign: bool, out: &mut Outputs) {
+        if !self.key.is_supported() {
+            return;
+        }
+        let link = self.role.following().link;
+        let last_report = KeyReport { version: 0, ..self.key_report() };
+        out.send(link, &report_packet(&last_report));
+        if let Some(key) = self.key().filter(|_| !is_foreign) {
+            out.send(link, &key_packet(key));
+        }
+        self.key.uplink = Some(Uplink { link, has_masters_key: false, last_report });
+    }
+
+    fn uplink(&mut self) -> Option<&mut Uplink> {
+        let link = self.role.following().link;
+        self.key.uplink.as_mut().filter(|uplink| uplink.link == link)
+    }
+
+    /// Handles SESSION_KEY from the master.
+    pub(in crate::replica) fn on_masters_key(
+        &mut self,
+        packet: &QuorumPacket,
+        cx: Cx<'_>,
+        out: &mut Outputs,
+    ) {
+        if let (Some(uplink), Ok(key)) = (self.uplink(), packet.decode()) {
+            uplink.has_masters_key = true;
+            self.adopt_key(key, cx, out);
+            self.report_to_master(out);
+        }
+    }
+
+    /// Call for NEWLEADER, which the master's key precedes if it has one.
+    pub(in crate::replica) fn on_key_due(&mut self, cx: Cx<'_>, out: &mut Outputs) {
+        self.key.quorum_wait_began = None;
+        if !self.uplink().is_some_and(|uplink| uplink.has_masters_key) {
+            self.abandon_key(cx, out);
+        }
+    }
+
+    /// The log thread sends the report, so the key that it mentions is durable.
+    fn report_to_master(&mut self, out: &mut Outputs) {
+        if self.uplink().is_none() {
+            return;
+        }
+        let mut report = self.key_report();
+        let Some(uplink) = self.uplink() else { return };
+        if !uplink.has_masters_key {
+            report.version = 0;
+        }
+        if report != uplink.last_report {
+            let bytes = report_packet(&report).to_bytes();
+            out.log.push(LogOrder::Send { link: uplink.link, bytes });
+            uplink.last_report = report;
+        }
+    }
+}

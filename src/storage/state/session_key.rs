@@ -1,0 +1,117 @@
+//! The files `sessionKey` and `sessionKey.stopped`. The formats are in `FORMATS.md`.
+//!
+//! The leader sends the key to a member that lacks it, so its loss is not damage.
+
+use crate::storage::disk::{self, Disk};
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
+use crate::storage::state_file::{self, Durability};
+use crate::wire::Record;
+use crate::wire::session_key::{Phase, SessionKey};
+
+const FILE_NAME: &str = "sessionKey";
+const STOP_FILE_NAME: &str = "sessionKey.stopped";
+
+pub fn load(disk: &dyn Disk, layout: &Layout) -> Option<SessionKey> {
+    let path = layout.snap_dir().join(FILE_NAME);
+    let read = layout::read_if_present(disk, &path).transpose()?;
+    let key = read.ok().and_then(|bytes| parse(&bytes));
+    if key.is_none() {
+        log::warn!("Ignoring unreadable {}: the server will replace it", path.display());
+    }
+    key
+}
+
+pub fn save(disk: &dyn Disk, layout: &Layout, key: &SessionKey) -> Result<()> {
+    let path = layout.snap_dir().join(FILE_NAME);
+    let mut bytes = key.to_bytes();
+    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
+    layout::recreating(disk, &layout.snap_dir(), || {
+        disk.create_private(&disk::tmp_name(&path))
+            .and_then(|file| disk::replace_with(disk, &path, file, &bytes))
+            .map_err(StorageError::io("writing", &path))
+    })
+}
+
+fn parse(bytes: &[u8]) -> Option<SessionKey> {
+    let (body, crc) = bytes.split_last_chunk()?;
+    SessionKey::from_bytes(body).ok().filter(|_| crc32fast::hash(body).to_be_bytes() == *crc)
+}
+
+/// Records the newest log at a clean stop. Java and 0.9.0 ignore the key, and begin a new log with
+/// their first transaction.
+pub fn mark_stopped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    if load(disk, layout).is_none_or(|key| key.phase == Phase::Off) {
+        return Ok(());
+    }
+    let path = layout.snap_dir().join(STOP_FILE_NAME);
+    state_file::write(disk, &path, newest_log(disk, layout)?.as_bytes(), Durability::Unsynced)
+        .map_err(StorageError::io("writing", &path))
+}
+
+/// Whether another program has logged transactions since the last clean stop, so that the key's
+/// list of exempt sessions is outdated. Call [`clear_stop_mark`] once the key reflects that.
+pub fn has_missed_sessions(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let mark = layout::read_if_present(disk, &layout.snap_dir().join(STOP_FILE_NAME))?;
+    // A power failure can leave the file empty.
+    match mark.filter(|mark| !mark.is_empty()) {
+        Some(mark) => Ok(mark != newest_log(disk, layout)?.as_bytes()),
+        None => Ok(false),
+    }
+}
+
+pub fn clear_stop_mark(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    layout::remove_if_present(disk, &layout.snap_dir().join(STOP_FILE_NAME))
+}
+
+fn newest_log(disk: &dyn Disk, layout: &Layout) -> Result<String> {
+    let files = layout::list(disk, &layout.log_dir())?;
+    let newest = files.iter().filter_map(|file| layout::log_zxid(&file.name)).max();
+    Ok(layout::log_name(newest.unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::disk::Existing;
+    use crate::storage::mem_disk::{MemDisk, Unsynced};
+    use crate::wire::session_key::{Secret, SessionSet};
+
+    fn saved() -> (MemDisk, Layout, SessionKey) {
+        let (disk, layout) = (MemDisk::new(), Layout::new("/data", None));
+        let exempt = SessionSet::from_iter([5, 6]);
+        let key = SessionKey { secret: Secret([9; 32]), version: 3, phase: Phase::On, exempt };
+        save(&disk, &layout, &key).unwrap();
+        (disk, layout, key)
+    }
+
+    #[test]
+    fn the_format_is_stable_and_corruption_yields_no_other_key() {
+        let (disk, layout, key) = saved();
+        disk.crash(Unsynced::Lost);
+        assert_eq!(load(&disk, &layout), Some(key));
+        let bytes = disk::read_all(&disk, &layout.snap_dir().join(FILE_NAME)).unwrap();
+        let words = [0, 3, 2, 1, 0, 5, 0, 6].map(i32::to_be_bytes);
+        assert_eq!(bytes[..bytes.len() - 4], [&[9; 32], words.as_flattened()].concat());
+        for at in 0..bytes.len() {
+            let mut bytes = bytes.clone();
+            bytes[at] ^= 1;
+            assert_eq!(parse(&bytes), None, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn only_a_log_that_was_begun_after_a_clean_stop_shows_another_program() {
+        let (disk, layout, _) = saved();
+        let begin_log = |zxid| {
+            disk.create(&layout.log_dir().join(layout::log_name(zxid)), Existing::Refuse).unwrap();
+        };
+        begin_log(1);
+        mark_stopped(&disk, &layout).unwrap();
+        assert!(!has_missed_sessions(&disk, &layout).unwrap());
+        begin_log(2);
+        assert!(has_missed_sessions(&disk, &layout).unwrap());
+        clear_stop_mark(&disk, &layout).unwrap();
+        assert!(!has_missed_sessions(&disk, &layout).unwrap());
+    }
+}

@@ -1,0 +1,183 @@
+//! Histories in which programs with and without the session key replace each other. Like all
+//! histories, they fail if a server rejects the password of an open session.
+
+use ironkeeper::internals::replica::Input;
+use ironkeeper::internals::storage::Disk;
+use ironkeeper::internals::storage::mem_disk::Unsynced;
+use ironkeeper::internals::storage::state::session_key;
+use ironkeeper::internals::wire::session_key::{Phase, SessionKey};
+
+use super::failover::healthy;
+use super::knobs::Fault;
+use super::world::{MS, SECOND, World};
+
+const SEEDS: u64 = 24;
+
+/// Half of the clients only ping. The others also close their sessions, and open new ones.
+fn ensemble(seed: u64) -> World {
+    healthy(super::offset() + seed, |knobs| {
+        knobs.observers = usize::from(!seed.is_multiple_of(3));
+        knobs.observer_masters = seed % 3 == 1;
+        knobs.local_sessions = seed % 4 >= 2;
+        (knobs.idle_clients, knobs.think) = (knobs.clients / 2, 100 * MS);
+        knobs.closes_sessions = true;
+    })
+}
+
+fn seeds() -> impl Iterator<Item = u64> {
+    0..super::number("SIM_SEEDS").unwrap_or(SEEDS).max(SEEDS)
+}
+
+impl World {
+    fn stored_key(&self, s: usize) -> Option<SessionKey> {
+        session_key::load(&self.servers[s].disk, &self.servers[s].layout())
+    }
+
+    fn has_phase(&self, s: usize, phase: Phase) -> bool {
+        self.stored_key(s).is_some_and(|key| key.phase == phase)
+    }
+
+    #[track_caller]
+    fn await_key(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..2_000 {
+            if is_done(self) {
+                return;
+            }
+            self.wait(50 * MS);
+        }
+        panic!("timed out: {what}");
+    }
+
+    /// Waits until the key is on, and some sessions depend on it.
+    fn use_key(&mut self) {
+        self.await_key("the key", |w| (0..w.servers.len()).all(|s| w.has_phase(s, Phase::On)));
+        for c in (0..self.clients.len()).step_by(2) {
+            if let Some(leader) = self.leader() {
+                self.close_session(leader, self.clients[c].session());
+            }
+        }
+        self.await_key("a protected session", |w| {
+            let exempt = w.stored_key(0).expect("a key").exempt;
+            w.clients.iter().any(|it| it.session() != 0 && !exempt.contains(it.session()))
+        });
+    }
+
+    fn await_all(&mut self) {
+        self.await_key("all servers", |w| {
+            w.servers.iter().all(|it| it.process.as_ref().is_some_and(|p| p.serving))
+        });
+    }
+
+    /// At a moment of the step that has just begun.
+    fn fail_leader(&mut self) {
+        let latest = self.rng.pick(&[5 * MS, 50 * MS, 500 * MS, 2 * SECOND]);
+        let delay = self.rng.below(latest);
+        self.wait(delay);
+        let Some(leader) = self.leader() else { return };
+        let fault = self.rng.pick(&[Fault::Kill, Fault::PowerCut, Fault::Isolate, Fault::Pause]);
+        self.inject(fault, leader, Some(SECOND));
+        self.wait(SECOND);
+        self.start(leader);
+    }
+
+    fn replace_program(&mut self, s: usize, lacks_session_key: bool) {
+        self.stop(s);
+        self.crash(s, Unsynced::Kept);
+        self.wait(700 * MS);
+        self.servers[s].lacks_session_key = lacks_session_key;
+        self.start(s);
+    }
+
+    fn in_random_order(&mut self) -> Vec<usize> {
+        let mut servers = Vec::from_iter(0..self.servers.len());
+        servers.sort_by_cached_key(|_| self.rng.next());
+        servers
+    }
+
+    /// Makes every client resume its session, so that a wrong password shows.
+    fn move_clients(&mut self) {
+        for serial in self.connections_without(None) {
+            self.cut_conn(serial);
+        }
+        self.wait(2 * SECOND);
+    }
+}
+
+#[test]
+fn a_downgrade_and_an_upgrade_survive_a_failed_leader_at_each_step() {
+    for seed in seeds() {
+        let mut world = ensemble(seed);
+        world.use_key();
+        let order = world.in_random_order();
+        world.notify(order[0], Input::DeclineSessionKey);
+        world.fail_leader();
+        // The server forgets the request if it was the leader that has failed.
+        world.notify(order[0], Input::DeclineSessionKey);
+        world.await_key("Off", |w| w.has_phase(order[0], Phase::Off));
+        for lacks_session_key in [true, false] {
+            for s in order.iter().copied() {
+                world.replace_program(s, lacks_session_key);
+                world.fail_leader();
+                world.await_all();
+            }
+        }
+        world.use_key();
+        world.move_clients();
+    }
+}
+
+#[test]
+fn a_server_without_the_key_joins_only_after_the_clients_have_javas_passwords() {
+    for seed in seeds() {
+        let mut world = ensemble(seed);
+        for _ in 0..2 {
+            world.use_key();
+            let s = world.in_random_order()[0];
+            world.replace_program(s, true);
+            world.await_all();
+            world.move_clients();
+            // It returns with the key as it was before the drain.
+            world.replace_program(s, false);
+            world.fail_leader();
+            world.await_all();
+            world.move_clients();
+        }
+    }
+}
+
+#[test]
+fn an_emptied_member_gets_the_key_and_can_lead() {
+    for seed in seeds().take(8) {
+        let mut world = ensemble(seed);
+        world.use_key();
+        let key = world.stored_key(0);
+        let s = (world.leader().expect("a leader") + 1) % world.knobs.voters;
+        world.crash(s, Unsynced::Kept);
+        world.wipe(s);
+        assert_eq!(world.stored_key(s), None);
+        world.start(s);
+        world.await_all();
+        world.wait(SECOND);
+        assert!(world.transfer_leadership(world.leader().expect("a leader"), Some(s as i64 + 1)));
+        world.move_clients();
+        assert_eq!((world.leader(), world.stored_key(s)), (Some(s), key), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_that_has_lost_its_key_can_lead() {
+    for seed in seeds().take(8) {
+        let mut world = ensemble(seed);
+        world.use_key();
+        world.blackout();
+        // It wins, since the others have no later log and a lower ID.
+        let rank = |s: &usize| (world.checks.log_rank(*s), *s);
+        let s = (0..world.knobs.voters).max_by_key(rank).expect("a voter");
+        let server = &world.servers[s];
+        server.disk.remove(&server.layout().snap_dir().join("sessionKey")).expect("a key");
+        world.heal_everything();
+        world.await_all();
+        world.use_key();
+        world.move_clients();
+    }
+}
