@@ -28,6 +28,13 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
     Some((&path[..slash], &path[slash + 1..]))
 }
 
+/// The number at the end of a path or name, if it has the form of a sequential znode's.
+pub(crate) fn sequence_number(path: &str) -> Option<u64> {
+    const DIGITS: usize = 10;
+    let digits = path.get(path.len().checked_sub(DIGITS)?..)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+}
+
 /// The usual case, byte by byte: printable ASCII without dots and without empty names. Saying no
 /// only means that a closer look is needed.
 fn is_plain(path: &[u8]) -> bool {
