@@ -19,19 +19,91 @@ fn a_tree_above_half_of_its_limit_does_not_grow_while_memory_is_critical() {
     assert_eq!(w.err(ME, resize(limit.data() / 2)), 0);
 }
 
-#[test]
-fn a_create_after_the_last_cversion_predicts_the_digest() {
+const END: u64 = i32::MAX as u64;
+
+/// Gives /p this counter, and the child "a".
+fn with_counter(counter: i32) -> World {
     let mut w = World::new();
     w.must(ME, create("/p", 0));
     let Prepared { header, txn: Txn::Create(mut txn), .. } = w.prepare(ME, create("/p/a", 0))
     else {
         panic!("not a create")
     };
-    txn.parent_cversion = i32::MAX;
+    txn.parent_cversion = counter;
     w.tree.apply(&header, &Txn::Create(txn), &mut |_| {});
-    w.prep = Prep::new(w.prep.options, header.zxid, &w.tree);
+    change_leader(&mut w);
+    w
+}
+
+fn change_leader(w: &mut World) {
+    w.prep = Prep::new(w.prep.options.clone(), w.prep.last_zxid(), &w.tree);
+}
+
+/// The numbers of the znodes that a transaction creates.
+fn numbers(txn: &Txn) -> Vec<u64> {
+    match txn {
+        Txn::Create(txn) => Vec::from_iter(crate::wire::path::sequence_number(&txn.path)),
+        Txn::Multi(parts) => parts.iter().flat_map(numbers).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn next_number(w: &mut World) -> u64 {
+    numbers(&w.must(ME, create("/p/n", 2)).txn)[0]
+}
+
+#[test]
+fn a_create_after_the_last_cversion_predicts_the_digest() {
+    let mut w = with_counter(i32::MAX);
     assert!(w.must(ME, create("/p/b", 0)).digest.is_some());
     assert_eq!(children(&w, "/p"), ["a", "b"]);
+}
+
+#[test]
+fn sequence_numbers_go_on_after_the_counter_ends() {
+    let mut w = with_counter(i32::MAX - 1);
+    let both = || multi(vec![create("/p/x", 3), create("/p/y", 2)]);
+    let requests = [both(), create("/p/z", 3), both()];
+    let outstanding = requests.map(|request| w.prepare(ME, request));
+    let issued = Vec::from_iter(outstanding.iter().flat_map(|it| numbers(&it.txn)));
+    assert_eq!(issued, Vec::from_iter(END - 1..END + 4));
+    outstanding.iter().for_each(|prepared| w.apply(prepared));
+
+    change_leader(&mut w);
+    assert_eq!(next_number(&mut w), END + 4);
+    w.must(ME, delete(&format!("/p/n{}", END + 4), -1));
+    assert_eq!(next_number(&mut w), END + 5, "a deleted number is not issued again");
+    w.must(ME, create("/p/restored3000000000", 0));
+    assert_eq!(next_number(&mut w), 3_000_000_001);
+}
+
+#[test]
+fn a_number_after_the_counter_is_above_outstanding_and_undeleted_children() {
+    let mut w = with_counter(i32::MAX - 1);
+    let outstanding = w.prepare(ME, create("/p/x3000000000", 0));
+    let next = w.prepare(ME, create("/p/n", 2));
+    assert_eq!(numbers(&next.txn), [3_000_000_001]);
+    w.apply(&outstanding);
+    w.apply(&next);
+
+    change_leader(&mut w);
+    let undone = vec![delete("/p/n3000000001", -1), create("/p/m", 2), check("/none", 0)];
+    assert_ne!(w.run(ME, multi(undone)).err, 0);
+    assert!(next_number(&mut w) > 3_000_000_001);
+}
+
+#[test]
+fn sequence_numbers_never_get_an_eleventh_digit() {
+    let mut w = with_counter(i32::MAX);
+    w.must(ME, create("/p/n9999999998", 0));
+    assert_eq!(next_number(&mut w), 9_999_999_999);
+    assert_eq!(w.run(ME, create("/p/n", 2)).err, ErrorCode::BadArguments.code());
+    w.must(ME, create("/p/plain", 0));
+    for name in children(&w, "/p") {
+        w.must(ME, delete(&format!("/p/{name}"), -1));
+    }
+    w.must(ME, multi(vec![delete("/p", -1), create("/p", 0)]));
+    assert_eq!(next_number(&mut w), 0);
 }
 
 #[test]
