@@ -97,6 +97,13 @@ service:
   disableBaseClientPort: false
   annotations: {}
 
+# Closes the quorum and election ports to all but this release's pods. It is omitted if another
+# NetworkPolicy selects the servers.
+networkPolicy:
+  enabled: true
+  # IronKeeper only: the members outside this release, such as [{ipBlock: {cidr: 192.0.2.0/24}}].
+  extraMembers: []
+
 persistence:
   # "-" disables dynamic provisioning.
   storageClass: ""

@@ -29,7 +29,7 @@
 {{- fail (printf "containerPorts.%s must be %s" $name $port) }}
 {{- end }}
 {{- end }}
-{{- /* Bitnami's chart has a policy unless it is disabled. */}}
+{{- /* The values of a disabled policy have no effect. */}}
 {{- $policy := $values.networkPolicy | default dict }}
 {{- $policy = ternary dict $policy (eq (toString $policy.enabled) "false") }}
 {{- range $name, $isSet := dict
@@ -41,7 +41,6 @@
   "extraDeploy" $values.extraDeploy
   "image.digest" $values.image.digest
   "namespaceOverride" $values.namespaceOverride
-  "networkPolicy.enabled" $policy.enabled
   "networkPolicy.allowExternal=false" (eq (toString $policy.allowExternal) "false")
   "networkPolicy.allowExternalEgress=false" (eq (toString $policy.allowExternalEgress) "false")
   "persistence.enabled=false" (eq (toString $values.persistence.enabled) "false")

@@ -76,6 +76,75 @@ def test_the_session_secret_is_mounted_and_used(render):
     assert volumes[mounts["/secrets/session"]]["secret"]["secretName"] == "mine"
 
 
+def admits(objects, port, peer=None):
+    """Whether the policy lets a peer that it names, or else anyone, reach a TCP port."""
+
+    def covers(entry):
+        return "protocol" not in entry and entry["port"] <= port <= entry.get(
+            "endPort", entry["port"]
+        )
+
+    return any(
+        ("from" not in rule or peer in rule["from"])
+        and ("ports" not in rule or any(map(covers, rule["ports"])))
+        for rule in objects["NetworkPolicy/zk-quorum"]["spec"]["ingress"]
+    )
+
+
+def test_only_members_reach_the_quorum_ports(render):
+    objects = render("networkPolicy.extraMembers[0].ipBlock.cidr=192.0.2.0/24")
+    servers = objects["StatefulSet/zk"]["spec"]["selector"]
+    assert objects["NetworkPolicy/zk-quorum"]["spec"]["podSelector"] == servers
+    assert [port for port in range(1, 65536) if not admits(objects, port)] == [2888, 3888]
+    release = objects["Job/zk-scale-down"]["spec"]["template"]["metadata"]["labels"]
+    assert release.items() <= servers["matchLabels"].items()
+    for peer in {"podSelector": {"matchLabels": release}}, {"ipBlock": {"cidr": "192.0.2.0/24"}}:
+        assert admits(objects, 2888, peer) and admits(objects, 3888, peer)
+    assert ignored(objects) == []
+    assert "NetworkPolicy/zk-quorum" not in render("networkPolicy.enabled=false")
+
+
+def test_the_policy_is_omitted_if_another_selects_the_servers(tmp_path):
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    helpers = chart / "templates/_policies.tpl"
+    # `helm template` has no cluster to ask.
+    helpers.write_text(re.sub(r"\(lookup [^)]*\)", ".Values.live", helpers.read_text()))
+
+    def policy(name, selector=None, kind="Ingress", release=None):
+        annotations = {"annotations": {"meta.helm.sh/release-name": release}} if release else {}
+        spec = {"podSelector": selector or {}, "policyTypes": [kind]}
+        return {"metadata": {"name": name, **annotations}, "spec": spec}
+
+    def term(operator, key, *values):
+        return {"matchExpressions": [{"key": key, "operator": operator, "values": values}]}
+
+    def rendered(policies):
+        live = f"live={json.dumps({'items': policies})}"
+        done = template(chart, "--set", "fullnameOverride=zk,podLabels.tier=db", "--set-json", live)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    unrelated = [
+        policy("zk-quorum", release="zk"),
+        policy("zk", release="zk"),
+        policy("egress", kind="Egress"),
+        policy("web", {"matchLabels": {"tier": "db", "app": "web"}}),
+        policy("in", term("In", "tier", "web")),
+        policy("not-in", term("NotIn", "tier", "db")),
+        policy("exists", term("Exists", "app")),
+        policy("absent", term("DoesNotExist", "tier")),
+    ]
+    assert "kind: NetworkPolicy" in rendered(unrelated)
+    for other in (
+        policy("zk"),
+        policy("parent", {"matchLabels": {"app.kubernetes.io/instance": "zk"}}, release="zk"),
+        policy("one", {"matchLabels": {"statefulset.kubernetes.io/pod-name": "zk-2"}}),
+        policy("in", term("In", "tier", "web", "db")),
+        policy("not-in", term("NotIn", "app", "web")),
+    ):
+        assert "kind: NetworkPolicy" not in rendered([*unrelated, other]), other
+
+
 def test_bitnamis_values_are_honoured(render):
     objects = render(
         "global.imageRegistry=mirror.test,image.registry=other.test,image.tag=1,"
@@ -150,7 +219,6 @@ def test_other_values_are_reported_and_a_custom_probe_leaves_the_charts(render):
         "customReadinessProbe.tcpSocket.port",
         "heapSize",
         "networkPolicy.allowExternal",
-        "networkPolicy.enabled",
         "service.headless.publishNotReadyAddresses",
     ]
     assert container(objects)["readinessProbe"]["exec"]["command"][1:] == ["ready", "35"]
@@ -159,8 +227,10 @@ def test_other_values_are_reported_and_a_custom_probe_leaves_the_charts(render):
 
 def test_no_value_of_the_chart_is_reported(render, tmp_path):
     chart = shutil.copytree(CHART, tmp_path / "chart")
-    for name in ("checks", "statefulset", "scale-down", "services", "repair", "serviceaccount"):
+    names = "checks statefulset scale-down services repair serviceaccount networkpolicy"
+    for name in names.split():
         (chart / f"templates/{name}.yaml").unlink()
+    (chart / "templates/NOTES.txt").unlink()
     # Empty values are never reported.
     values = re.sub(
         r': (""|\[\]|\{\})$', ": set", (CHART / "values.yaml").read_text(), flags=re.MULTILINE

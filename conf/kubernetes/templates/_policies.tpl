@@ -1,0 +1,42 @@
+{{/*
+The names of the operator's own NetworkPolicies that restrict traffic to the servers. Policies add
+up, so the chart's would reopen what they close. Empty if the chart's policy is disabled, since the
+lookup needs a permission.
+*/}}
+{{- define "ironkeeper.otherPolicies" -}}
+{{- $name := include "ironkeeper.fullname" . }}
+{{- $names := list }}
+{{- if ne (toString (.Values.networkPolicy).enabled) "false" }}
+{{- $labels := merge (include "ironkeeper.serverLabels" . | fromYaml) (.Values.podLabels | default dict) }}
+{{- range $policy := (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items }}
+{{- /* Bitnami's has the name without the suffix, and an upgrade to this chart deletes it. */}}
+{{- $isOfRelease := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $policy) $.Release.Name }}
+{{- $isReplaced := and $isOfRelease (has $policy.metadata.name (list $name (print $name "-quorum"))) }}
+{{- if and (not $isReplaced) (has "Ingress" $policy.spec.policyTypes) }}
+{{- range $index := until (int $.Values.replicaCount) }}
+{{- $own := dict "statefulset.kubernetes.io/pod-name" (print $name "-" $index) "apps.kubernetes.io/pod-index" (toString $index) }}
+{{- if include "ironkeeper.selects" (list $policy.spec.podSelector (merge $own $labels)) }}
+{{- $names = append $names $policy.metadata.name }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- uniq $names | join ", " }}
+{{- end }}
+
+{{/* Takes a label selector and labels. Empty unless they match. */}}
+{{- define "ironkeeper.selects" -}}
+{{- $selector := first . | default dict }}
+{{- $labels := last . }}
+{{- $terms := $selector.matchExpressions | default list }}
+{{- range $key, $value := $selector.matchLabels }}
+{{- $terms = append $terms (dict "key" $key "operator" "In" "values" (list $value)) }}
+{{- end }}
+{{- $matches := true }}
+{{- range $terms }}
+{{- $isFound := and (hasKey $labels .key) (or (not .values) (has (get $labels .key) .values)) }}
+{{- $matches = and $matches (eq $isFound (has .operator (list "In" "Exists"))) }}
+{{- end }}
+{{- ternary "true" "" $matches }}
+{{- end }}
