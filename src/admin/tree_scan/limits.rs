@@ -7,7 +7,7 @@ use crate::tree::{Db, FrozenTree, NodeId};
 
 /// The share of a limit at which an alert is raised.
 const WARNING_PERCENT: u64 = 80;
-/// The last sequence number.
+/// Where a sequence counter stops.
 const MAX_SEQUENCE: u64 = i32::MAX as u64;
 /// The number of znodes named in one alert.
 const MAX_NAMED: usize = 3;
@@ -75,8 +75,8 @@ impl TreeLimits {
     pub fn sequence_alert(&self, may_see: &mut dyn FnMut(&str) -> bool) -> Option<String> {
         let znodes = self.sequence.describe(may_see)?;
         Some(format!(
-            "Sequence counter near overflow: {znodes}. Sequence numbers stop increasing at \
-             {MAX_SEQUENCE}. Delete and recreate the znode to reset its counter"
+            "Sequence counter near overflow: {znodes}. Numbers above {MAX_SEQUENCE} do not \
+             fit a client's 32-bit integer. Delete and recreate the znode to reset its counter"
         ))
     }
 

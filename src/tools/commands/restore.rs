@@ -13,6 +13,7 @@ use crate::tools::console::time;
 use crate::tools::operations::backups::source::{self, Point, Source};
 use crate::tools::operations::backups::{directory, guarded};
 use crate::tools::operations::subtree::plan::Policy;
+use crate::tools::operations::subtree::root;
 use crate::tools::remote::{self, DRY_RUN, LocalServer, Remote};
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
@@ -25,7 +26,7 @@ Restores from DIR, which is a backup, a data directory or a snapshot file. The
 default restore point is the latest one.
 
 With --path, writes that subtree's persistent znodes, data and ACLs to the running
-ensemble. Nothing is deleted.
+ensemble. Nothing is deleted. To overwrite all of /, also pass --allow-root.
 
 With --output, saves the restore point as a backup of one snapshot. Copy that to
 the servers and restore it there, instead of the whole backup.
@@ -46,6 +47,7 @@ start them. On a host without a server, --dry-run only verifies DIR.",
         Opt::value("", "path", "PATH", "restore only this subtree, into the running ensemble"),
         Opt::flag("", "keep-existing", "with --path: do not change znodes that exist"),
         Opt::flag("", "ignore-counters", "with --path: do not advance sequence counters"),
+        root::ALLOW_ROOT,
         DRY_RUN,
     ],
     run: |arguments| remote::run(arguments, |arguments| guarded(arguments, restore)),
@@ -62,13 +64,17 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
     let Some(path) = arguments.value("path") else {
         return restore_whole(arguments, source, dry_run);
     };
+    let overwrites = !arguments.has("keep-existing");
+    if overwrites {
+        root::check(arguments, &path, "overwrite")?;
+    }
     let path = remote::full_path(arguments, "--path", &path)?;
     if path == "/zookeeper" || path.starts_with("/zookeeper/") {
         let reason = "the servers manage /zookeeper. Set quotas with the shell's setquota";
         return Err(UsageError::invalid("--path", &path, reason).into());
     }
     let policy = Policy {
-        overwrites: !arguments.has("keep-existing"),
+        overwrites,
         ignores_counters: arguments.has("ignore-counters"),
         is_dry_run: dry_run,
     };
@@ -77,7 +83,7 @@ fn restore(arguments: &Arguments) -> remote::Result<Report> {
 
 fn restore_whole(arguments: &Arguments, source: Source, dry_run: bool) -> remote::Result<Report> {
     // Whoever names a remote server does not mean to replace the data of the local one.
-    let options = ["server", "admin", "via", "keep-existing", "ignore-counters"];
+    let options = ["server", "admin", "via", "keep-existing", "ignore-counters", "allow-root"];
     let is_given = |option: &&&str| {
         arguments.is_on_command_line(option) || (arguments.has(option) && !dry_run)
     };
@@ -103,7 +109,16 @@ fn output_directory(arguments: &Arguments) -> Result<Option<PathBuf>, UsageError
     if dir.is_empty() {
         return Err(UsageError::invalid("--output", &dir, "expected a directory"));
     }
-    let options = ["path", "config", "server", "admin", "via", "keep-existing", "ignore-counters"];
+    let options = [
+        "path",
+        "config",
+        "server",
+        "admin",
+        "via",
+        "keep-existing",
+        "ignore-counters",
+        "allow-root",
+    ];
     match options.iter().find(|option| arguments.is_on_command_line(option)) {
         Some(other) => Err(UsageError::Other(format!("--output and --{other} exclude each other"))),
         None => Ok(Some(dir.into())),

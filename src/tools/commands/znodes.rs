@@ -3,6 +3,7 @@
 //! Those that visit a subtree share `walk`, which reads it in bounded memory. Their client, and the
 //! writer of `import`, are in `operations::subtree`.
 
+mod acl_option;
 mod delete;
 mod export;
 mod format;

@@ -25,7 +25,7 @@ def test_znodes_are_copied_byte_for_byte(lab):
     cluster = Cluster(lab, [zk.OURS]).start()
     for data in (b"", bytes(range(256))):
         assert pipe("put", "/a", *cluster.options(), data=data) == b""
-        cluster.run("put", "/a", "--dry-run")
+        cluster.run("put", "/a", "other", "--dry-run")
         assert pipe("get", "/a", *cluster.options()) == data
     assert cluster.json("put", "/b", "--dry-run")["created"]
     assert cluster.run("ls", "/").stdout == "a\nzookeeper\n"
@@ -72,13 +72,28 @@ def test_a_dry_run_of_put_keeps_its_data_out_of_the_log(lab):
     assert b"public" in logged and b"secret" not in logged
 
 
-def test_put_warns_when_empty_input_replaces_data(lab):
-    cluster = Cluster(lab, [zk.OURS]).start()
-    assert not cluster.run("put", "/a").stderr
-    pipe("put", "/a", *cluster.options(), data=b"abc")
-    assert cluster.json("put", "/a", "--dry-run")["warnings"]
-    assert "empty input has replaced the 3 bytes of /a" in cluster.run("put", "/a").stderr
-    assert not cluster.run("put", "/a").stderr
+def test_put_empties_a_znode_only_if_told_to(lab):
+    server = lab.server(zk.OURS).start()
+    (lab.directory / "empty").touch()
+
+    def put(line):
+        script = f'put() {{ "$0" put --server {server.address} "$@"; }}; {line}'
+        command = ["sh", "-c", script, zk.binary()]
+        return subprocess.run(
+            command, cwd=lab.directory, capture_output=True, text=True, timeout=60, check=False
+        )
+
+    assert put("true | put /a && true | put /a && put /a abc").returncode == 0
+    # The length of this one cannot be read.
+    assert put("put /b abc --acl world:anyone:w").returncode == 0
+    for line in ("false | put /a", "put /a < /dev/null", "false | put /a --dry-run", ": | put /b"):
+        done = put(line)
+        assert done.returncode == REFUSED and "pass '' as VALUE" in done.stderr, line
+    for line in ("put /a ''", "put /a < empty"):
+        assert pipe("get", "/a", "--server", server.address) == b"abc"
+        assert "empty input has replaced the 3 bytes of /a" in put(line).stderr
+        assert pipe("get", "/a", "--server", server.address) == b""
+        put("put /a abc")
 
 
 @pytest.mark.parametrize("implementation", [zk.OURS, zk.JAVA])

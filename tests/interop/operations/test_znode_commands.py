@@ -156,7 +156,8 @@ def test_conditions_and_filters_with_java(lab, connect):
     command("put", "/t/data", "y", "--create", code=REFUSED)
     command("put", "/t/data", "y", "--version", 1, code=REFUSED)
     command("put", "/t/data", "z", "--version", 0, "--acl", "auth::cdrwa")
-    assert "open to everyone" in command("put", "/t/empty/a", "", "--parents").stderr
+    command("put", "/t/empty/a", "", "--parents", code=REFUSED)
+    command("put", "/t/empty/a", "", "--parents", "--acl", "world:anyone:cdrwa")
     stat = json.loads(command("stat", "/t/data", "--json").stdout)
     assert (stat["version"], stat["acl"][0][:12]) == (1, "digest:user:")
     client.create("/t/held/lock", ephemeral=True, makepath=True)

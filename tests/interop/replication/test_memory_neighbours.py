@@ -68,7 +68,8 @@ def test_commands_work_beside_a_tree_that_does_not_fit_twice(lab):
             run_beside(server, "restore", backup, "--path", path, *options)
             with backups.superuser(cluster) as reader:
                 assert reader.get(path)[0] == value
-        for target in ["--path", "/", *options], ["--config", server.config_file(), "--dry-run"]:
+        subtree = ["--path", "/", "--allow-root", *options]
+        for target in subtree, ["--config", server.config_file(), "--dry-run"]:
             refusal = run_beside(server, "restore", backup, *target, code=1)
             assert f"{NO_MEMORY}: the data needs 69 MB" in str(refusal)
 

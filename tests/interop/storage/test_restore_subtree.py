@@ -83,7 +83,8 @@ def test_existing_and_newer_znodes(cluster):
         assert (report["data_set"], report["acls_set"]) == (1, 1)
         assert contents(client, "/a/b") == expected | {"/a/b/newer": (b"stays", OPEN_ACL_UNSAFE)}
         assert client.get("/a")[0] == b"outside"
-        cluster.run("restore", cluster[1].data, "--to-zxid", report["zxid_before"], "--path", "/")
+        undo = ["restore", cluster[1].data, "--to-zxid", report["zxid_before"], "--path", "/"]
+        cluster.run(*undo, "--allow-root")
         assert contents(client, "/a/b") == changed
 
         client.delete("/a/b/n3")

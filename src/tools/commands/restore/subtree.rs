@@ -96,7 +96,7 @@ impl<'a> Znodes<'a> {
         let node = self.tree.node(id);
         let counter = node.parent().map_or(0, |parent| self.counter(parent));
         let number = str::from_utf8(node.name_bytes()).ok().and_then(paths::sequence_number);
-        number.is_some_and(|number| number < counter.into())
+        number.is_some_and(|number| paths::is_issued(number, counter))
     }
 
     /// Sorted by name. Of an ancestor's, only the one that leads to the subtree.
@@ -139,6 +139,7 @@ impl Iterator for Znodes<'_> {
             path,
             data: node.data().map(Box::from),
             acl: Some(tree.acl(node.acl_id()).to_vec()),
+            keeps_acl: false,
             lifetime,
             has_children: !persistent.is_empty(),
             counter: if needs_counter { counter } else { 0 },

@@ -21,7 +21,7 @@ JSON, for 'ironkeeper import'. Ephemeral znodes and /zookeeper are left out.
 Versions and times are not exported, and container and TTL znodes become
 persistent ones. The export is not atomic while clients write: for a consistent
 copy, stop them, or use 'ironkeeper backup'.",
-    options: &[Opt::flag("", "no-acl", "leave out the ACLs; the import is then open to everyone")],
+    options: &[Opt::flag("", "no-acl", "leave out the ACLs; see 'ironkeeper import --acl'")],
     run: |arguments| remote::run(arguments, export),
     ..remote::COMMAND
 };

@@ -7,6 +7,7 @@ mod input;
 use std::io::{self, BufRead, IsTerminal, Seek};
 use std::iter;
 
+use super::acl_option;
 use super::format::{Counters, Reader, Record};
 use crate::admin::Json;
 use crate::cli::program::{Arguments, Opt, Subcommand};
@@ -16,9 +17,9 @@ use crate::tools::console::warnings::{self, warn};
 use crate::tools::operations::subtree::plan::{Outcome, Policy, Znode};
 use crate::tools::operations::subtree::summary::{Note, Summary};
 use crate::tools::operations::subtree::tree_client::{Absent, TreeClient};
-use crate::tools::operations::subtree::{paths, writer};
+use crate::tools::operations::subtree::{paths, root, writer};
 use crate::tools::remote::{self, DRY_RUN, Error, Kind, Remote, Result};
-use crate::wire::{Stat, code};
+use crate::wire::{Acl, Stat, code};
 use extra::Extra;
 use input::Input;
 
@@ -35,10 +36,12 @@ Reads the output of 'ironkeeper export' from standard input, and creates its zno
 at PATH, whose parent must exist. A truncated or invalid export changes nothing.
 An existing znode that differs is left alone, and the exit code is then 1. Znodes
 that the export lacks are reported. After an interruption, run the same command
-again.",
+again. If PATH is /, --overwrite and --delete also need --allow-root.",
     options: &[
         Opt::flag("", "overwrite", "replace the data and ACLs of existing znodes"),
         Opt::flag("", "delete", "delete the znodes that the export lacks, except ephemeral ones"),
+        root::ALLOW_ROOT,
+        Opt::value("", "acl", "ACL", "the ACL of new znodes that have none in the export"),
         Opt::flag("", "ignore-counters", "do not advance sequence counters"),
         Opt::flag("", "dry-run", "list the differences, but change nothing"),
     ],
@@ -48,6 +51,11 @@ again.",
 
 fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     let top = &remote::path_operand(arguments)?;
+    let operand = &arguments.operands[0];
+    let new_acl = acl_option::parse(arguments)?;
+    if let Some(verb) = ["delete", "overwrite"].into_iter().find(|option| arguments.has(option)) {
+        root::check(arguments, operand, verb)?;
+    }
     if io::stdin().is_terminal() {
         return Err(Error::usage("standard input is a terminal. Redirect an export to it"));
     }
@@ -69,12 +77,9 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
         let json = || Json::object([("action", action.into()), ("path", path.into())]);
         listing.add(format_args!("{action} {path}"), json);
     };
-    let source = znodes(input.reader()?, top, counters)?;
-    // The target is the ensemble's root, and has none of the export's znodes.
-    let mut is_unrelated_root = top == "/";
+    let source = znodes(input.reader()?, top, counters, new_acl.as_deref())?;
     let survey =
         writer::survey(client, policy, source, Progress::on_terminal(), |path, outcome| {
-            is_unrelated_root &= path == "/" || outcome == Outcome::Created;
             action(outcome).into_iter().for_each(|action| list(action, path));
         })?;
     // The extra znodes may then be live items of a queue, or the children of a conflicting one.
@@ -86,11 +91,12 @@ fn import(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
     }
     // This comes first, because the imported ACLs may hide those znodes or forbid deleting them.
     let extra = if arguments.has("delete") {
-        extra::delete(client, input, top, policy.is_dry_run, is_unrelated_root, list)?
+        extra::delete(client, input, top, policy.is_dry_run, list)?
     } else {
-        Extra { is_unrelated_root, ..extra::find(client, input, top, list)? }
+        let is_unconfirmed_root = root::is_unconfirmed(arguments, operand);
+        Extra { is_unconfirmed_root, ..extra::find(client, input, top, list)? }
     };
-    let source = znodes(input.reader()?, top, counters)?;
+    let source = znodes(input.reader()?, top, counters, new_acl.as_deref())?;
     let written = writer::write(client, policy, source, Progress::on_terminal(), survey, "Import");
     let summary = written.map_err(|error| match extra.deleted {
         Some(count) if count > 0 => error.context(format_args!("Deleted {count} znodes")),
@@ -125,6 +131,7 @@ fn znodes(
     mut reader: Reader<impl BufRead + Seek>,
     top: &str,
     counters: &Counters,
+    new_acl: Option<&[Acl]>,
 ) -> Result<impl Iterator<Item = Result<Znode>>> {
     let mut next = reader.next()?;
     Ok(iter::from_fn(move || {
@@ -139,7 +146,8 @@ fn znodes(
             counter: counters.get(&path).copied().unwrap_or(0),
             path: paths::absolute(&path, top),
             data,
-            acl,
+            keeps_acl: acl.is_none(),
+            acl: acl.or_else(|| new_acl.map(Vec::from)),
             ..Znode::default()
         }))
     }))

@@ -3,11 +3,13 @@
 //! A write is never repeated after a lost connection: it may have been applied, and another client
 //! may have written since.
 
+use std::fs::File;
 use std::io::{self, Read};
-use std::{iter, mem};
+use std::iter;
+use std::os::fd::AsFd;
 
+use super::acl_option;
 use crate::admin::Json;
-use crate::cli::format;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::client::error::CONNECTION_LOSS;
 use crate::client::multi::{Op, OpResult};
@@ -32,9 +34,10 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     ],
     description: "\
 Replaces a znode's data with VALUE, or else with standard input. A znode that
-does not exist is created, by default with the open ACL, as by the shell. The ACL
-of an existing znode never changes: if it differs from --acl, nothing is written.
-Put -- before a VALUE that starts with a dash.",
+does not exist is created. It is open to everyone unless you pass --acl, which is
+required below a private znode. The ACL of an existing znode never changes: if it
+differs from --acl, nothing is written. An empty pipe does not empty a znode: pass
+'' for that. Put -- before a VALUE that starts with a dash.",
     options: &[
         Opt::flag("p", "parents", "also create missing ancestors, with the same ACL"),
         Opt::value("", "version", "N", "write only if the znode has this data version"),
@@ -75,6 +78,14 @@ fn put(arguments: &Arguments) -> Result<Report> {
     put.check_acl(client)?;
     let live = client.read_one::<Stat>(code::EXISTS, &put.path)?;
     // A command that fails earlier in a pipeline leaves the input empty.
+    let is_input_missing = value.is_none() && data.is_empty() && !is_input_a_file();
+    let may_have_data = live.map_or_else(|why| why == Absent::Denied, |stat| stat.data_length > 0);
+    if is_input_missing && may_have_data && !put.must_create {
+        return Err(Error::refused(format!(
+            "Refusing to empty {}: standard input has no data. If that is meant, pass '' as VALUE",
+            put.path
+        )));
+    }
     let emptied = live.ok().filter(|_| data.is_empty());
     let mut warnings = Vec::new();
     let (is_new, version) = match put.write(client, &data, live.err() == Some(Absent::Missing))? {
@@ -98,19 +109,6 @@ fn put(arguments: &Arguments) -> Result<Report> {
     Ok(Report::new("", json))
 }
 
-/// Splits at the commas, except those in a certificate's subject, as in `x509:CN=app,O=Shop:r`.
-/// Such a comma is escaped, or is followed by an attribute instead of a scheme.
-fn acl_entries(text: &str) -> impl Iterator<Item = &str> {
-    let separates = |comma: &usize| {
-        let is_attribute = text[*comma..].split(':').next().is_some_and(|word| word.contains('='));
-        !is_attribute && !text[..*comma].ends_with('\\')
-    };
-    let commas = text.match_indices(',').map(|(comma, _)| comma).filter(separates);
-    let ends = Vec::from_iter(commas.chain([text.len()]));
-    let mut start = 0;
-    ends.into_iter().map(move |end| &text[mem::replace(&mut start, end + 1)..end])
-}
-
 fn read_input() -> Result<Vec<u8>> {
     let mut data = Vec::new();
     let read = io::stdin().take(MAX_DATA_BYTES).read_to_end(&mut data);
@@ -119,6 +117,12 @@ fn read_input() -> Result<Vec<u8>> {
         return Err(Error::refused("Standard input is too large for a znode"));
     }
     Ok(data)
+}
+
+fn is_input_a_file() -> bool {
+    let metadata =
+        io::stdin().as_fd().try_clone_to_owned().and_then(|fd| File::from(fd).metadata());
+    metadata.is_ok_and(|metadata| metadata.is_file())
 }
 
 impl Put {
@@ -147,14 +151,9 @@ impl Put {
         if let Some(option) = creates.filter(|_| version.is_some()) {
             return Err(UsageError::Other(format!("--version and --{option} cannot be combined")));
         }
-        let acl = arguments.value("acl").map(|text| {
-            let entries = acl_entries(&text).map(format::parse_acl_entry).collect::<Option<_>>();
-            let expected = "expected SCHEME:ID:PERMISSIONS, as in auth::cdrwa,world:anyone:r";
-            entries.ok_or(UsageError::invalid("--acl", &text, expected))
-        });
         let put = Self {
             path: remote::full_path(arguments, "PATH", path)?,
-            acl: acl.transpose()?,
+            acl: acl_option::parse(arguments)?,
             version: version.transpose()?.unwrap_or(ANY_VERSION),
             must_create: arguments.has("create"),
             creates_parents: arguments.has("parents"),
@@ -196,7 +195,21 @@ impl Put {
                 }
             }
             let parents = self.missing_parents(client)?;
-            match self.create(client, &parents, data) {
+            let private = self.private_ancestor(client, &parents)?;
+            // The server checks the create first, since --acl is no remedy for its objections.
+            let created = match private {
+                Some(_) => self.create(client, &parents, &[], true),
+                None => self.create(client, &parents, data, self.is_dry_run),
+            };
+            if let (Some(ancestor), Ok(_)) = (private, &created) {
+                return Err(Error::refused(format!(
+                    "Refusing to create an open znode below a private one: {} would not inherit \
+                     the ACL of {ancestor}. {}",
+                    self.path,
+                    acl::ACL_REMEDY
+                )));
+            }
+            match created {
                 // Another client was first, with the znode or with a parent.
                 Err(client::Error::Code { code, path: Some(path) })
                     if code == ErrorCode::NodeExists.code()
@@ -234,14 +247,28 @@ impl Put {
         Ok(ancestors)
     }
 
+    /// The nearest ancestor that exists, if it is private and the new znodes would be open.
+    fn private_ancestor<'a>(
+        &'a self,
+        client: &mut TreeClient,
+        missing_parents: &[&'a str],
+    ) -> Result<Option<&'a str>> {
+        let top = missing_parents.first().copied().unwrap_or(&self.path);
+        match paths::parent(top).filter(|_| self.acl.is_none()) {
+            Some(ancestor) => Ok(client.is_private(ancestor)?.then_some(ancestor)),
+            None => Ok(None),
+        }
+    }
+
     /// Creates the znode and its parents in one transaction.
     fn create(
         &self,
         client: &TreeClient,
         parents: &[&str],
         data: &[u8],
+        is_dry_run: bool,
     ) -> client::Result<Written> {
-        if parents.is_empty() && !self.is_dry_run {
+        if parents.is_empty() && !is_dry_run {
             let create = Create { acl: self.new_acl(), ..Create::new(&self.path, data) };
             return client.session.create(&create).map(Written::Created);
         }
@@ -252,7 +279,7 @@ impl Put {
             let flags = CreateMode::Persistent as i32;
             Op::Create(CreateRequest { path: (*path).into(), data, acl, flags })
         };
-        let operations = paths.iter().map(create).chain(self.is_dry_run.then(never_applied));
+        let operations = paths.iter().map(create).chain(is_dry_run.then(never_applied));
         check(&client.session.multi(operations.collect())?, &paths)?;
         Ok(Written::Created(paths[0].into()))
     }
@@ -286,19 +313,16 @@ impl Put {
         }
     }
 
-    /// ACLs are not inherited, which surprises a user who has protected the parent of `top`.
+    /// ACLs are not inherited, which surprises a user who has write-protected the parent of `top`.
     fn exposure(&self, client: &mut TreeClient, top: &str, has_user: bool) -> Option<String> {
         let parent = paths::parent(top).filter(|_| self.acl.is_none())?;
-        let of_anyone = match client.read_one::<AclResponse>(code::GET_ACL, parent).ok()? {
-            Ok(live) => acl::of_anyone(&live.acl),
-            Err(Absent::Denied) => 0,
-            Err(Absent::Missing) => return None,
-        };
-        let is_private = of_anyone | perms::ADMIN != perms::ALL;
+        let live = client.read_one::<AclResponse>(code::GET_ACL, parent).ok()?.ok()?;
+        let of_anyone = acl::of_anyone(&live.acl);
+        let is_protected = of_anyone | perms::ADMIN != perms::ALL;
         // Without that permission for anyone, the server has accepted a login or a certificate.
         let is_authenticated = has_user || of_anyone & perms::CREATE == 0;
         let verb = if self.is_dry_run { "would be" } else { "is" };
-        (is_private && is_authenticated).then(|| {
+        (is_protected && is_authenticated).then(|| {
             format!(
                 "{} {verb} open to everyone, although {parent} is not: ACLs are not inherited. \
                  To create a private znode, pass --acl auth::cdrwa",

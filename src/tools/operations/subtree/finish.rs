@@ -6,6 +6,7 @@
 
 use std::iter;
 
+use super::placeholder::{self, Anchor};
 use super::plan::{self, FinalAcl, Outcome, Policy};
 use super::summary::{Note, Summary};
 use super::tree_client::{Absent, BATCH_OPERATIONS, Commit, Request, TreeClient};
@@ -15,16 +16,13 @@ use crate::client::multi::Op;
 use crate::tools::console::output::{Progress, printable};
 use crate::tools::remote::Result;
 use crate::wire::proto::{AclResponse, CreateRequest};
-use crate::wire::{Acl, CreateMode, ErrorCode, Stat, code};
+use crate::wire::{Acl, CreateMode, ErrorCode, Record, Stat, code};
 
-/// A larger advance of a counter that no name in the source depends on is *optional*: it is made
-/// if possible, but never fails the command. An ID generator needs it, and a busy lock does not.
+/// A larger advance of a counter that no name in the source depends on is *optional*: the data is
+/// written even if it cannot be made. An ID generator needs it, and a busy lock does not.
 const OPTIONAL_ABOVE: u32 = 100_000;
-/// The size of a step in a multi, without its two paths.
+/// The size of a step in a multi, without its two paths and its ACL.
 const STEP_BYTES: usize = 64;
-/// The child of a step. It exists only within a multi, so no client can read it. Its ACL grants
-/// nothing, because a server sends a watch event only to a client that may read the znode.
-const PLACEHOLDER: &str = "ironkeeper-restore";
 
 /// A znode that has been written, while its subtree is.
 #[derive(Debug, Default)]
@@ -36,18 +34,20 @@ pub(super) struct Open {
     /// 0 once nothing more is to be done about the counter.
     pub wanted_counter: u32,
     pub has_sequential_child: bool,
-    /// A refused step is an error. Otherwise the counter is only reported.
+    /// A counter that stays too low is an error. Otherwise it is only reported.
     pub requires_counter: bool,
     /// The highest number in the name of a created child, and that child.
     pub highest: Option<(u64, String)>,
     /// Creating a child has failed, and the next run may need the interim ACL to repeat it.
     pub is_blocked: bool,
+    pub is_private: bool,
 }
 
 impl Open {
     pub fn add_child(&mut self, path: &str, outcome: Outcome) {
         let number = paths::sequence_number(path);
-        self.has_sequential_child |= number.is_some_and(|n| n < self.wanted_counter.into());
+        self.has_sequential_child |=
+            number.is_some_and(|n| paths::is_issued(n, self.wanted_counter));
         if outcome == Outcome::Created {
             self.counter += 1;
             self.highest = self.highest.take().max(number.map(|number| (number, path.into())));
@@ -73,13 +73,15 @@ impl Open {
         let is_too_far = is_optional && !summary.allows_optional(steps);
         if steps > 0 && (policy.ignores_counters || is_too_far) {
             summary.note(Note::Counter, &self.path);
+            if self.requires_counter && !policy.ignores_counters {
+                summary.note(Note::CounterTooFar, &self.path);
+            }
             self.wanted_counter = 0;
             return;
         }
-        self.requires_counter &= !is_optional;
         summary.add_steps(&self.path, steps, is_optional);
         if let Some((number, child)) = &self.highest
-            && *number >= self.counter.max(self.wanted_counter).into()
+            && !paths::is_issued(*number, self.counter.max(self.wanted_counter))
         {
             summary.note(Note::AheadOfCounter, child);
         }
@@ -110,6 +112,7 @@ pub(super) fn count_steps(znodes: &mut [Open], policy: Policy, summary: &mut Sum
 
 pub(super) fn advance_counters(
     client: &mut TreeClient,
+    anchor: &mut Anchor,
     znodes: &mut [Open],
     policy: Policy,
     summary: &mut Summary,
@@ -134,7 +137,7 @@ pub(super) fn advance_counters(
              --ignore-counters skips this, if its numbers may be given out again",
             printable(path)
         ));
-        let (owners, commit) = send_steps(client, &pending[..window.min(pending.len())])?;
+        let (owners, commit) = send_steps(client, anchor, &pending[..window.min(pending.len())])?;
         match commit {
             Commit::Applied => {
                 owners.into_iter().for_each(|owner| pending[owner].counter += 1);
@@ -170,15 +173,36 @@ fn read_counters(
 }
 
 /// Sends as many steps as fit into a multi. Also returns the index of the znode of each.
-fn send_steps(client: &mut TreeClient, znodes: &[&mut Open]) -> Result<(Vec<usize>, Commit)> {
+fn send_steps(
+    client: &mut TreeClient,
+    anchor: &mut Anchor,
+    znodes: &[&mut Open],
+) -> Result<(Vec<usize>, Commit)> {
     let steps = |index: usize| iter::repeat_n(index, znodes[index].missing_steps() as usize);
     let mut owners = Vec::from_iter((0..znodes.len()).flat_map(steps).take(BATCH_OPERATIONS));
-    let bytes = |owner: &usize| STEP_BYTES + 2 * (znodes[*owner].path.len() + PLACEHOLDER.len());
+    let parents = &znodes[..owners.last().map_or(0, |last| last + 1)];
+    let replies = anchor.acls(client, parents.iter().map(|znode| &*znode.path))?;
+    let mut acls = Vec::new();
+    for (index, reply) in replies.into_iter().enumerate() {
+        match reply {
+            Ok(acl) => acls.push(acl),
+            // As if the first step of this znode had been sent alone, and refused.
+            Err(absent) => {
+                let error = client::Error::new(absent.code().code(), &znodes[index].path);
+                return Ok((vec![index], Commit::Failed(0, error)));
+            }
+        }
+    }
+    let bytes = |owner: &usize| {
+        let path = znodes[*owner].path.len() + placeholder::NAME.len();
+        STEP_BYTES + 2 * path + acls[*owner].to_bytes().len()
+    };
     owners.truncate(client.batch_len(owners.iter().map(bytes)));
     let mut operations = Vec::new();
-    for parent in owners.iter().map(|owner| znodes[*owner].path.as_str()) {
-        let path = paths::child(parent, PLACEHOLDER);
-        let acl = Some(Acl::world(0));
+    for owner in &owners {
+        let parent = znodes[*owner].path.as_str();
+        let path = paths::child(parent, placeholder::NAME);
+        let acl = Some(acls[*owner].clone());
         let flags = CreateMode::Persistent as i32;
         let create = CreateRequest { path: path.clone(), data: None, acl, flags };
         operations.push((parent, Op::Create(create)));

@@ -1,14 +1,14 @@
 //! Relations between valid, absolute znode paths. Pure.
 
+pub(crate) use crate::wire::path::sequence_number;
+
 /// The znodes that the servers use.
 pub(crate) const SYSTEM: &str = "/zookeeper";
-/// The digits that a server appends to the name of a sequential znode.
-const SEQUENCE_DIGITS: usize = 10;
 
-/// The number at the end of the path, if it has the form of a sequential znode's.
-pub(crate) fn sequence_number(path: &str) -> Option<u64> {
-    let digits = path.get(path.len().checked_sub(SEQUENCE_DIGITS)?..)?;
-    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+/// Whether a parent with this counter can have given out the number. Numbers go on after the
+/// counter has ended.
+pub(crate) fn is_issued(number: u64, counter: u32) -> bool {
+    number < counter.into() || counter >= i32::MAX as u32
 }
 
 /// `None` for the root.

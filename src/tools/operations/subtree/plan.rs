@@ -42,6 +42,8 @@ pub(crate) struct Znode {
     pub data: Option<Box<[u8]>>,
     /// `None` keeps the ACL of an existing znode, and gives a new one the open ACL.
     pub acl: Option<Vec<Acl>>,
+    /// `acl` is only for a new znode. An existing one keeps its own.
+    pub keeps_acl: bool,
     pub lifetime: Lifetime,
     pub has_children: bool,
     /// The next sequence number, or 0 if creating the children is enough to reach it.
@@ -173,6 +175,8 @@ pub(super) struct Step {
     pub needs_login: bool,
     /// The ACL may differ in a password digest, which only a user with ADMIN permission sees.
     pub has_hidden_acl: bool,
+    /// The live ACL or the source's hides the znode from anonymous clients.
+    pub is_private: bool,
 }
 
 impl Step {
@@ -200,6 +204,15 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     pub fn step(&self, live: &Live) -> Step {
+        let is_private = match live {
+            Live::Missing => false,
+            Live::Denied => true,
+            Live::Found(found) => acl::is_private(&found.acl),
+        } || self.znode.acl.as_deref().is_some_and(acl::is_private);
+        Step { is_private, ..self.compare(live) }
+    }
+
+    fn compare(&self, live: &Live) -> Step {
         let znode = self.znode;
         let found = match live {
             Live::Missing => return self.create(),
@@ -226,7 +239,7 @@ impl Planner<'_> {
     fn unreadable(&self) -> Outcome {
         let znode = self.znode;
         let is_public =
-            znode.acl.as_ref().is_some_and(|acl| acl::of_anyone(acl) & perms::READ != 0);
+            !znode.keeps_acl && znode.acl.as_ref().is_some_and(|acl| !acl::is_private(acl));
         if znode.is_ancestor && !znode.reserves_numbers && !self.is_sequential() {
             Outcome::Unchanged
         } else if is_public && znode.origin.is_none() {
@@ -290,7 +303,7 @@ impl Planner<'_> {
     fn overwrite(&self, found: &Found, mut step: Step) -> Step {
         let is_unfinished = step.final_acl.is_some();
         let has_other_acl = match self.has_other_acl(found) {
-            _ if is_unfinished => false,
+            _ if is_unfinished || self.znode.keeps_acl => false,
             Some(differs) => differs,
             None if self.policy.is_dry_run || !self.policy.overwrites => {
                 step.has_hidden_acl = true;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::acl::ACL_REMEDY;
 use super::plan::Outcome;
 use crate::client;
 use crate::tools::console::output::printable;
@@ -57,9 +58,13 @@ pub(crate) enum Note {
     Ttl,
     /// Its sequence counter stays lower than the source's.
     Counter,
+    /// Its counter is required, and needs more steps than the limit.
+    CounterTooFar,
     /// It was created, and its name ends in a number that its parent's counter has yet to reach.
     AheadOfCounter,
     NeedsLogin,
+    /// It is new and has no ACL in the source, and its parent is private.
+    Exposed,
 }
 
 #[derive(Debug, Default)]
@@ -70,7 +75,7 @@ pub(crate) struct Summary {
     pub data_set: usize,
     pub acls_set: usize,
     pub steps: usize,
-    /// Those of `steps` without which the command would succeed too.
+    /// Those of `steps` without which the data would be written too.
     pub(super) optional_steps: usize,
     pub(super) has_writes: bool,
     /// The znodes that still have an interim ACL, or lack their data or counter.
@@ -170,8 +175,14 @@ impl Summary {
         self.noted(Note::NeedsLogin).map(Fault::NoLogin)
     }
 
-    pub(super) fn refused_writes(&self) -> Option<Fault<'_>> {
-        (!self.failures.is_empty()).then_some(Fault::Refused(&self.failures))
+    pub(super) fn exposure(&self) -> Option<Fault<'_>> {
+        self.noted(Note::Exposed).map(Fault::Exposed)
+    }
+
+    /// Why a pass that has reached its end is incomplete.
+    pub(super) fn shortfall(&self) -> Option<Fault<'_>> {
+        let refused = (!self.failures.is_empty()).then_some(Fault::Refused(&self.failures));
+        refused.or(self.noted(Note::CounterTooFar).map(Fault::CounterTooFar))
     }
 }
 
@@ -180,6 +191,8 @@ impl Summary {
 pub(crate) enum Fault<'a> {
     /// The steps, and the znode that needs the most.
     CounterLimit(usize, &'a str),
+    CounterTooFar(&'a Tally),
+    Exposed(&'a Tally),
     NoLogin(&'a Tally),
     Refused(&'a BTreeMap<i32, Tally>),
 }
@@ -193,6 +206,18 @@ impl fmt::Display for Fault<'_> {
                  {}, and the limit is {MAX_STEPS}. Choose a smaller subtree, or pass \
                  --ignore-counters if no client creates sequential znodes there",
                 printable(path)
+            ),
+            Self::CounterTooFar(znodes) => write!(
+                f,
+                "the znodes are written, but these will give out sequence numbers again, \
+                 because their counters need more than {MAX_STEPS} steps: {znodes}. That harms an \
+                 ID generator, but not a lock. To accept it, run the command again with \
+                 --ignore-counters"
+            ),
+            Self::Exposed(znodes) => write!(
+                f,
+                "Refusing to create open znodes below private ones: {znodes}. They have no ACL in \
+                 the export, and ACLs are not inherited. {ACL_REMEDY}"
             ),
             Self::NoLogin(znodes) => write!(
                 f,
@@ -224,12 +249,12 @@ impl fmt::Display for Fault<'_> {
 impl From<Fault<'_>> for Error {
     fn from(fault: Fault<'_>) -> Self {
         let kind = match fault {
-            Fault::CounterLimit(..) => Kind::Refused,
+            Fault::CounterLimit(..) | Fault::Exposed(_) => Kind::Refused,
             Fault::NoLogin(_) => Kind::NotAuthorized,
             Fault::Refused(failures) if failures.contains_key(&ErrorCode::NoAuth.code()) => {
                 Kind::NotAuthorized
             }
-            Fault::Refused(_) => Kind::Failed,
+            Fault::Refused(_) | Fault::CounterTooFar(_) => Kind::Failed,
         };
         Self::new(kind, fault)
     }

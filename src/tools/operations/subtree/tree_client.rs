@@ -7,14 +7,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::paths;
+use super::{acl, paths};
 use crate::cli::program::Arguments;
 use crate::client::multi::{self, Op};
 use crate::client::{self, Reply};
 use crate::tools::console::output::progress;
 use crate::tools::remote::pipeline::{self, decode, is_disconnection, multi_failure};
 use crate::tools::remote::{self, Error, Kind, Remote, Result, Session};
-use crate::wire::proto::SetAclRequest;
+use crate::wire::proto::{AclResponse, SetAclRequest};
 use crate::wire::{Acl, ErrorCode, Put, Record, code};
 
 /// The limits of a multi: an eighth of the default `jute.maxbuffer`, and few enough operations
@@ -166,6 +166,14 @@ impl TreeClient {
 
     pub fn read_one<R: Record>(&mut self, op: i32, path: &str) -> Result<Read<R>> {
         Ok(self.read(op, [path])?.remove(0))
+    }
+
+    /// Whether the znode exists, and is not known to be readable by everyone.
+    pub fn is_private(&mut self, path: &str) -> Result<bool> {
+        Ok(match self.read_one::<AclResponse>(code::GET_ACL, path)? {
+            Ok(live) => acl::is_private(&live.acl),
+            Err(absent) => absent == Absent::Denied,
+        })
     }
 
     /// Returns a reply for each request. The server may receive a request more than once.

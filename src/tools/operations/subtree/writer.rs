@@ -6,6 +6,7 @@
 //! first run, a repeated one, and a batch whose reply was lost.
 
 use super::finish::{self, Open};
+use super::placeholder::Anchor;
 use super::plan::{Lifetime, Live, Outcome, Planner, Policy, Step, User, Write, Znode};
 use super::summary::{Note, Summary};
 use super::tree_client::{BATCH_BYTES, BATCH_OPERATIONS, Commit, Request, TreeClient};
@@ -37,7 +38,7 @@ pub(crate) fn survey(
     writer.run(source)?;
     let summary = writer.summary;
     let missing_login = summary.missing_login().filter(|_| !policy.is_dry_run);
-    if let Some(fault) = summary.counter_limit().or(missing_login) {
+    if let Some(fault) = summary.exposure().or(summary.counter_limit()).or(missing_login) {
         return Err(fault.into());
     }
     summary.step_warning().into_iter().for_each(warnings::warn);
@@ -55,7 +56,10 @@ pub(crate) fn write(
     what: &str,
 ) -> Result<Summary> {
     if policy.is_dry_run || !survey.has_writes {
-        return Ok(survey);
+        return match survey.shortfall().filter(|_| !policy.is_dry_run) {
+            Some(fault) => Err(Error::from(fault).context(format_args!("{what} incomplete"))),
+            None => Ok(survey),
+        };
     }
     let total = survey.done;
     let mut report =
@@ -63,7 +67,7 @@ pub(crate) fn write(
     let mut writer = Writer::new(client, policy, false, &mut report);
     let ended = writer.run(source);
     let summary = writer.into_summary();
-    let mut error = match (ended, summary.refused_writes()) {
+    let mut error = match (ended, summary.shortfall()) {
         (Ok(()), None) => return Ok(summary),
         (Ok(()), Some(fault)) => Error::from(fault).context(format_args!("{what} incomplete")),
         (Err(error), _) => {
@@ -126,6 +130,7 @@ struct Writer<'a> {
     summary: Summary,
     /// It is looked up when an ACL first makes it matter.
     user: Option<User>,
+    anchor: Anchor,
     queue: Vec<Item>,
     /// The most znodes in the next batch. A refusal fails a whole multi, so it shrinks this.
     window: usize,
@@ -155,6 +160,7 @@ impl<'a> Writer<'a> {
             report,
             summary: Summary::default(),
             user: None,
+            anchor: Anchor::default(),
             queue: Vec::new(),
             window: BATCH_OPERATIONS,
             open: Vec::new(),
@@ -313,6 +319,9 @@ impl<'a> Writer<'a> {
             let Znode { path, acl, counter, reserves_numbers, origin, .. } = item.znode;
             let ancestors = self.open.partition_point(|open| paths::is_within(&path, &open.path));
             self.closed.extend(self.open.drain(ancestors..).rev());
+            if outcome == Outcome::Created && acl.is_none() && self.has_private_parent(&path)? {
+                self.summary.note(Note::Exposed, &path);
+            }
             if let Some(parent) = self.open.last_mut() {
                 parent.add_child(&path, outcome);
                 parent.is_blocked |= outcome == Outcome::Failed && step.skips_children;
@@ -336,6 +345,7 @@ impl<'a> Writer<'a> {
                 requires_counter: origin.is_some()
                     || outcome == Outcome::Created
                     || step.final_acl.is_some_and(|last| last.replaces_interim),
+                is_private: step.is_private,
                 ..Open::default()
             });
         }
@@ -345,6 +355,15 @@ impl<'a> Writer<'a> {
         self.finish_quick_ones()
     }
 
+    /// `path` is the znode that is being concluded.
+    fn has_private_parent(&mut self, path: &str) -> Result<bool> {
+        match (self.open.last(), paths::parent(path)) {
+            (Some(parent), _) => Ok(parent.is_private),
+            (None, Some(parent)) => self.client.is_private(parent),
+            (None, None) => Ok(false),
+        }
+    }
+
     /// Advances the counter of the last znode before its children are created.
     fn reserve_numbers(&mut self) -> Result<()> {
         let index = self.open.len() - 1;
@@ -352,7 +371,8 @@ impl<'a> Writer<'a> {
         if self.is_survey {
             finish::count_steps(last, self.policy, &mut self.summary);
         } else {
-            finish::advance_counters(self.client, last, self.policy, &mut self.summary)?;
+            let anchor = &mut self.anchor;
+            finish::advance_counters(self.client, anchor, last, self.policy, &mut self.summary)?;
         }
         last[0].wanted_counter = 0;
         Ok(())
@@ -400,6 +420,7 @@ impl<'a> Writer<'a> {
         } else {
             finish::advance_counters(
                 self.client,
+                &mut self.anchor,
                 &mut self.closed,
                 self.policy,
                 &mut self.summary,

@@ -9,22 +9,22 @@ use crate::tools::commands::znodes::walk::{Scope, Visit, Walk};
 use crate::tools::operations::subtree::paths;
 use crate::tools::operations::subtree::summary::Tally;
 use crate::tools::operations::subtree::tree_client::TreeClient;
-use crate::tools::remote::{Error, Result};
+use crate::tools::remote::Result;
 
 #[derive(Default)]
 pub(super) struct Extra {
     /// `None` without `--delete`.
     pub deleted: Option<usize>,
     pub remaining: Tally,
-    /// After this import, the root has the export's znodes, so `--delete` would not be refused.
-    pub is_unrelated_root: bool,
+    /// PATH may be `/` by mistake, so `--delete` is no good advice.
+    pub is_unconfirmed_root: bool,
 }
 
 impl Extra {
     pub fn warning(&self) -> Option<String> {
         let znodes = self.remaining.if_any()?;
         let reason = match self.deleted {
-            None if self.is_unrelated_root => "Check PATH for an empty variable",
+            None if self.is_unconfirmed_root => "Check PATH for an empty variable",
             None => "Unless they are in use, pass --delete to delete them",
             Some(_) => "They stay, because a client is using them or has an ephemeral znode there",
         };
@@ -77,7 +77,6 @@ pub(super) fn delete(
     input: &mut Input,
     top: &str,
     is_dry_run: bool,
-    is_unrelated_root: bool,
     mut list: impl FnMut(&str, &str),
 ) -> Result<Extra> {
     let filter = Filter { only_persistent: true, ..Filter::default() };
@@ -86,14 +85,6 @@ pub(super) fn delete(
         true
     };
     let survey = delete::survey(client, top, filter, &mut belonging(input, top)?, list)?;
-    if is_unrelated_root && survey.chosen > 0 {
-        return Err(Error::refused(format!(
-            "Refusing to delete everything in / (znodes: {}), which has none of the export's \
-             top-level znodes. Check PATH for an empty variable. To replace the whole tree, first \
-             delete the children of / with 'ironkeeper delete --recursive'",
-            survey.chosen
-        )));
-    }
     if is_dry_run {
         return Ok(Extra { deleted: Some(survey.chosen), ..Extra::default() });
     }
