@@ -83,6 +83,11 @@ impl MemoryLimit {
         self.total / 8
     }
 
+    /// The largest reply that fits beside a data tree of this size.
+    pub(crate) fn reply(self, data: usize) -> usize {
+        (self.total - RESERVED.min(self.total / 2)).saturating_sub(data).max(self.margin())
+    }
+
     /// Outstanding requests. A leader holds several copies of those of every server.
     pub(crate) fn requests(self) -> usize {
         (self.total / 256).min(128 * MB)

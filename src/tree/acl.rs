@@ -30,16 +30,42 @@ pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
     112 + acl.iter().map(entry).sum::<usize>()
 }
 
-#[derive(Debug, Clone)]
-struct Entry {
-    acl: Arc<[Acl]>,
-    /// Nodes that have this list; an entry without any is a free place.
-    uses: u32,
+/// The number of lists that a write copies while a clone of [`AclLists`] shares them.
+const CHUNK: usize = 256;
+
+/// The lists by their ids, in copy-on-write chunks, so that a clone is cheap enough to take under
+/// the tree's lock. An empty list is a free place.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AclLists(Vec<Arc<Vec<Arc<[Acl]>>>>);
+
+impl AclLists {
+    pub fn get(&self, id: AclId) -> &Arc<[Acl]> {
+        &self.0[id.0 as usize / CHUNK][id.0 as usize % CHUNK]
+    }
+
+    fn get_mut(&mut self, id: AclId) -> &mut Arc<[Acl]> {
+        &mut Arc::make_mut(&mut self.0[id.0 as usize / CHUNK])[id.0 as usize % CHUNK]
+    }
+
+    fn push(&mut self, acl: Arc<[Acl]>) {
+        match self.0.last_mut().filter(|chunk| chunk.len() < CHUNK) {
+            Some(chunk) => Arc::make_mut(chunk).push(acl),
+            None => self.0.push(Arc::new(vec![acl])),
+        }
+    }
+
+    /// The lists in use, but for the open one.
+    pub fn iter(&self) -> impl Iterator<Item = (AclId, &Arc<[Acl]>)> {
+        let all = (0..).map(AclId).zip(self.0.iter().flat_map(|chunk| chunk.iter()));
+        all.skip(1).filter(|(_, acl)| !acl.is_empty())
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct AclTable {
-    entries: Vec<Entry>,
+    lists: AclLists,
+    /// For each place, the number of nodes that have its list.
+    uses: Vec<u32>,
     by_list: SegmentedMap<Arc<[Acl]>, AclId>,
     free: Vec<AclId>,
     bytes: usize,
@@ -50,22 +76,29 @@ impl AclTable {
         let open: Arc<[Acl]> = Acl::open_unsafe().into();
         let mut by_list = SegmentedMap::new(seed);
         by_list.insert(open.clone(), AclId::OPEN);
-        Self { entries: vec![Entry { acl: open, uses: 1 }], by_list, free: Vec::new(), bytes: 0 }
+        let mut lists = AclLists::default();
+        lists.push(open);
+        Self { lists, uses: vec![1], by_list, free: Vec::new(), bytes: 0 }
     }
 
-    /// A copy that supports only [`Self::get`].
+    /// A copy that supports only [`Self::get`] and [`Self::bytes`].
     pub fn clone_for_reads(&self) -> Self {
         Self {
-            entries: self.entries.clone(),
+            lists: self.lists.clone(),
+            uses: Vec::new(),
             by_list: SegmentedMap::new(Seed::default()),
             free: Vec::new(),
-            bytes: 0,
+            bytes: self.bytes,
         }
     }
 
-    /// The number of entries, used or free.
-    pub fn capacity(&self) -> usize {
-        self.entries.len()
+    pub fn lists(&self) -> &AclLists {
+        &self.lists
+    }
+
+    /// The number of pointers that [`Self::clone_for_reads`] clones.
+    pub fn clone_cost(&self) -> usize {
+        self.lists.0.len()
     }
 
     /// The memory of the lists in use.
@@ -74,7 +107,7 @@ impl AclTable {
     }
 
     pub fn get(&self, id: AclId) -> &Arc<[Acl]> {
-        &self.entries[id.0 as usize].acl
+        self.lists.get(id)
     }
 
     /// Finds or adds a list and counts one more user. An empty list is the open one: Java lets
@@ -93,15 +126,15 @@ impl AclTable {
 
     fn add(&mut self, acl: Arc<[Acl]>) -> AclId {
         self.bytes += acl_bytes(&acl);
-        let entry = Entry { acl: acl.clone(), uses: 0 };
         let id = match self.free.pop() {
             Some(id) => {
-                self.entries[id.0 as usize] = entry;
+                *self.lists.get_mut(id) = acl.clone();
                 id
             }
             None => {
-                self.entries.push(entry);
-                AclId(self.entries.len() as u32 - 1)
+                self.lists.push(acl.clone());
+                self.uses.push(0);
+                AclId(self.uses.len() as u32 - 1)
             }
         };
         self.by_list.insert(acl, id);
@@ -111,7 +144,7 @@ impl AclTable {
     /// Counts one more user of a list that is in use.
     pub fn retain(&mut self, id: AclId) {
         if id != AclId::OPEN {
-            self.entries[id.0 as usize].uses += 1;
+            self.uses[id.0 as usize] += 1;
         }
     }
 
@@ -120,11 +153,11 @@ impl AclTable {
         if id == AclId::OPEN {
             return;
         }
-        let entry = &mut self.entries[id.0 as usize];
-        assert!(entry.uses > 0, "ACL {} released more often than acquired", id.0);
-        entry.uses -= 1;
-        if entry.uses == 0 {
-            let acl = std::mem::take(&mut entry.acl);
+        let uses = &mut self.uses[id.0 as usize];
+        assert!(*uses > 0, "ACL {} released more often than acquired", id.0);
+        *uses -= 1;
+        if *uses == 0 {
+            let acl = std::mem::take(self.lists.get_mut(id));
             self.bytes -= acl_bytes(&acl);
             self.by_list.remove(&acl);
             self.free.push(id);
@@ -133,13 +166,7 @@ impl AclTable {
 
     /// The number of znodes that have a list other than the open one.
     pub fn uses(&self, id: AclId) -> u32 {
-        self.entries[id.0 as usize].uses
-    }
-
-    /// The lists in use, but for the open one.
-    pub fn iter(&self) -> impl Iterator<Item = (AclId, &Arc<[Acl]>)> {
-        let used = self.entries.iter().enumerate().skip(1).filter(|(_, e)| e.uses > 0);
-        used.map(|(i, e)| (AclId(i as u32), &e.acl))
+        self.uses[id.0 as usize]
     }
 }
 
@@ -155,12 +182,25 @@ mod tests {
         assert_eq!(table.acquire(&read), a);
         let b = table.acquire(&write);
         assert_ne!(a, b);
-        assert_eq!(table.iter().count(), 2);
+        assert_eq!(table.lists.iter().count(), 2);
         table.release(a);
         assert_eq!(**table.get(a), *read);
         table.release(a);
-        assert_eq!(table.iter().map(|(id, _)| id).collect::<Vec<_>>(), [b]);
+        assert_eq!(table.lists.iter().map(|(id, _)| id).collect::<Vec<_>>(), [b]);
         assert_eq!(table.acquire(&Acl::world(4)), a, "the free place is used again");
+    }
+
+    #[test]
+    fn a_clone_keeps_its_lists_and_shares_the_chunks_that_were_not_written() {
+        let mut table = AclTable::new(Seed::default());
+        let ids = Vec::from_iter((100..1_000).map(|perms| table.acquire(&Acl::world(perms))));
+        let clone = table.lists.clone();
+        table.release(ids[300]);
+        assert_eq!(table.acquire(&Acl::world(1)), ids[300]);
+        table.acquire(&Acl::world(2));
+        assert!(clone.iter().map(|(_, acl)| acl[0].perms).eq(100..1_000));
+        let shared = clone.0.iter().zip(&table.lists.0).map(|(old, new)| Arc::ptr_eq(old, new));
+        assert_eq!(Vec::from_iter(shared), [true, false, true, false]);
     }
 
     #[test]

@@ -2,11 +2,13 @@
 //! own shard; the commit thread writes, at all of them. Java: `ZKDatabase`.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 use super::{DataTree, NodeId, Watches};
+use crate::base::memory_gauge::MemoryGauge;
+use crate::base::memory_limit::MemoryLimit;
 
 /// What the lock guards.
 #[derive(Debug)]
@@ -15,6 +17,8 @@ pub struct DbState {
     watches: Mutex<Watches>,
     /// Called regularly during a long read of a frozen copy.
     checkpoint: fn(),
+    /// Limits the replies to reads.
+    pub(crate) memory: Arc<MemoryGauge>,
 }
 
 impl DbState {
@@ -29,7 +33,8 @@ impl DbState {
     /// shares the listing of `parent`.
     pub(crate) fn freeze_for_reads(&self, session: Option<i64>, parent: Option<NodeId>) -> Self {
         let watches = Mutex::new(Watches::new(self.tree.options().seed));
-        Self { tree: self.tree.clone_for_reads(session, parent), watches, checkpoint: || () }
+        let tree = self.tree.clone_for_reads(session, parent);
+        Self { tree, watches, checkpoint: || (), memory: Arc::clone(&self.memory) }
     }
 
     pub(crate) fn set_checkpoint(&mut self, checkpoint: fn()) {
@@ -70,7 +75,8 @@ pub struct Db {
 impl Db {
     pub fn new(tree: DataTree, watches: Watches) -> Self {
         let watches = Mutex::new(watches);
-        let state = ShardedLock::new(DbState { tree, watches, checkpoint: || () });
+        let memory = Arc::new(MemoryGauge::new(MemoryLimit::NONE));
+        let state = ShardedLock::new(DbState { tree, watches, checkpoint: || (), memory });
         Self { state, turnstile: Mutex::new(()), writer_waits: AtomicBool::new(false) }
     }
 
