@@ -242,6 +242,8 @@ impl Tally for SummaryTotal {
 
 /// Keys of a [`KeyedSet`]; the values of further keys are counted under [`OTHER`].
 const MAX_KEYS: usize = 1_000;
+/// So are those of longer keys, since clients choose them and keys are never evicted.
+const MAX_KEY_BYTES: usize = 255;
 pub(crate) const OTHER: &str = "_other";
 
 /// Tallies by a key that turns up as the server runs.
@@ -266,6 +268,7 @@ impl<T: Tally> Tallies<T> {
         self.last = match self.by_key.get(key) {
             Some(index) => *index,
             None if self.all.len() >= MAX_KEYS && key != OTHER => return self.find(OTHER),
+            None if key.len() > MAX_KEY_BYTES => return self.find(OTHER),
             None => {
                 self.by_key.insert(key.into(), self.all.len());
                 self.all.push((key.into(), T::default()));
