@@ -1,6 +1,6 @@
 //! Estimates the cost of a read before it is executed, so that long reads can run without the lock.
 
-use super::{ReadView, Viewer, path};
+use super::{MAX_MULTI_REPLY, ReadView, Viewer, path};
 use crate::tree::{DataTree, DbState};
 use crate::wire::jute::Result as Decoded;
 use crate::wire::proto::MultiHeader;
@@ -42,7 +42,11 @@ impl ReadView<'_> {
         match op {
             code::GET_DATA => znode().map_or(0, |id| tree.node(id).data_len()),
             code::GET_CHILDREN | code::GET_CHILDREN2 => self.cost(session, op, body, limit),
-            code::MULTI_READ | code::GET_EPHEMERALS => match self.cost(session, op, body, limit) {
+            code::MULTI_READ => {
+                let most = self.state.memory.limit().multi_read().min(MAX_MULTI_REPLY);
+                multi_read_size(tree, body, limit).unwrap_or(0).min(most)
+            }
+            code::GET_EPHEMERALS => match self.cost(session, op, body, limit) {
                 cost if cost > limit => cost.max(LONG_REPLY_BYTES),
                 cost => cost,
             },
@@ -70,17 +74,35 @@ impl ReadView<'_> {
 
 fn multi_read_cost(tree: &DataTree, r: &mut Reader<'_>, limit: usize) -> Decoded<usize> {
     let mut cost = 0;
-    while cost <= limit {
-        let header: MultiHeader = r.record()?;
-        if header.done {
-            break;
-        }
-        let (path, _watch) = (path(r)?, r.bool()?);
-        let payload = tree.lookup(&path).map(|id| tree.node(id)).map(|node| match header.op {
-            code::GET_DATA => node.data_len(),
-            _ => ZNODE_COST * node.num_children(),
-        });
-        cost += LOOKUP_COST + path.len() + payload.unwrap_or(0);
+    while cost <= limit
+        && let Some(part) = next_part_cost(tree, r)?
+    {
+        cost += part;
     }
     Ok(cost)
+}
+
+/// Looks up as many parts as `limit` allows, and assumes that the others are alike.
+fn multi_read_size(tree: &DataTree, body: &[u8], limit: usize) -> Decoded<usize> {
+    let (mut size, r) = (0, &mut Reader::new(body));
+    for _ in 0..=limit / LOOKUP_COST {
+        let Some(part) = next_part_cost(tree, r)? else { return Ok(size) };
+        size += part;
+    }
+    let examined = body.len() - r.rest().len();
+    Ok((size.saturating_mul(body.len()) / examined).max(LONG_REPLY_BYTES))
+}
+
+/// `None` at the end of the multiRead.
+fn next_part_cost(tree: &DataTree, r: &mut Reader<'_>) -> Decoded<Option<usize>> {
+    let header: MultiHeader = r.record()?;
+    if header.done {
+        return Ok(None);
+    }
+    let (path, _watch) = (path(r)?, r.bool()?);
+    let payload = tree.lookup(&path).map(|id| tree.node(id)).map(|node| match header.op {
+        code::GET_DATA => node.data_len(),
+        _ => ZNODE_COST * node.num_children(),
+    });
+    Ok(Some(LOOKUP_COST + path.len() + payload.unwrap_or(0)))
 }

@@ -1,7 +1,11 @@
 //! Reads against a small tree: replies byte for byte, order of checks, watches.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::auth::AuthConfig;
+use crate::base::memory_gauge::MemoryGauge;
+use crate::base::memory_limit::MemoryLimit;
 use crate::tree::{Db, Seed, TreeOptions, Watches};
 use crate::wire::proto::SetWatches;
 use crate::wire::proto::{
@@ -302,4 +306,48 @@ fn a_reply_is_assumed_to_be_long_only_if_its_estimate_stops_early() {
     let size = |reads| view.reply_size(5, code::MULTI_READ, &multi_read_of("/open", reads), 1_000);
     assert!((1..1_000).contains(&size(2)), "{}", size(2));
     assert!(size(20) >= 1 << 20);
+}
+
+/// Adds `count` children of /open whose names have 100 KB, as ephemerals of session 5.
+fn with_long_names(count: usize, limit_mb: usize) -> Db {
+    let db = db();
+    for n in 0..count {
+        let path = format!("/open/{n}{}", "x".repeat(100 << 10));
+        let txn = CreateTxn { path, ephemeral: true, parent_cversion: -1, ..Default::default() };
+        let header = TxnHeader { client_id: 5, ..Default::default() };
+        assert_eq!(db.write().tree.apply(&header, &Txn::Create(txn), &mut |_| {}).err, 0);
+    }
+    db.write().memory = Arc::new(MemoryGauge::new(MemoryLimit::configured(limit_mb << 20)));
+    db
+}
+
+#[test]
+fn a_reply_that_does_not_fit_into_memory_is_refused() {
+    let header = MultiHeader { op: code::GET_CHILDREN, done: false, err: -1 };
+    let end = MultiHeader { op: -1, done: true, err: -1 };
+    let multi = [header.to_bytes(), read_request("/open", false), end.to_bytes()].concat();
+    let refused = ErrorCode::BadArguments.code();
+    // The names take 2 MB.
+    for (op, body, too_small, enough) in [
+        (code::GET_EPHEMERALS, path_request("/"), 4, 6),
+        (code::GET_CHILDREN, read_request("/open", false), 7, 9),
+        (code::GET_CHILDREN2, read_request("/open", false), 7, 9),
+        (code::MULTI_READ, multi, 15, 17),
+    ] {
+        assert_eq!(ask(&with_long_names(20, too_small), &[], op, &body).0, refused, "{op}");
+        assert_eq!(ask(&with_long_names(20, enough), &[], op, &body).0, 0, "{op}");
+    }
+    let narrower = path_request("/open/7");
+    assert_eq!(ask(&with_long_names(20, 4), &[], code::GET_EPHEMERALS, &narrower).0, 0);
+}
+
+#[test]
+fn a_multi_read_waits_for_as_much_memory_as_it_will_take() {
+    let (db, data) = (db(), Some(vec![7; 100_000].into()));
+    let txn = Txn::SetData(SetDataTxn { path: "/open".into(), data, version: 1 });
+    db.write().tree.apply(&TxnHeader::default(), &txn, &mut |_| {});
+    let auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
+    let view = ReadView { state: &db.read(), auth: &auth, count: &|_, _| () };
+    let size = view.reply_size(5, code::MULTI_READ, &multi_read_of("/open", 100), 1_000);
+    assert!((10_000_000..11_000_000).contains(&size), "{size}");
 }
