@@ -77,7 +77,7 @@ const COMMANDS: &[Command] = &[
     serving(&["is_read_only", "isro"], |it, _| fields::read_only(it)),
     serving(&["last_snapshot", "lsnp"], |it, _| fields::last_snapshot(it)),
     serving(&["leader", "lead"], |it, _| fields::leader(it)),
-    serving(&["monitor", "mntr"], |it, _| fields::monitor(it)),
+    serving(&["monitor", "mntr"], fields::monitor),
     serving(&["observer_connection_stat_reset", "orst"], |it, _| fields::reset_observer_stats(it))
         .changing_state(),
     serving(&["observers", "obsr"], |it, _| fields::observers(it)),

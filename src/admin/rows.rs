@@ -1,10 +1,12 @@
 //! Collects the rows of the listings whose length clients control, if memory is free for them.
+//! Rows with a path that the viewer may not see are left out. That is decided without the lock.
 
 use std::collections::HashMap;
 use std::iter;
 use std::sync::{Arc, Mutex};
 
 use super::facts::AdminContext;
+use super::usage::viewer::Viewer;
 use crate::base::background;
 use crate::base::memory_gauge::NoMemory;
 use crate::net::ConnInfo;
@@ -28,17 +30,25 @@ pub(super) fn reserve_for_sessions(context: &AdminContext) -> Result<(), NoMemor
 }
 
 /// The data watches, sorted.
-pub(super) fn watches_by_session(context: &AdminContext) -> Result<Vec<SessionPath>, NoMemory> {
-    watches(context, |session, path| (session, path))
+pub(super) fn watches_by_session(
+    context: &AdminContext,
+    viewer: Viewer<'_>,
+) -> Result<Vec<SessionPath>, NoMemory> {
+    watches(context, viewer, |session, path| (session, path), |(_, path)| path)
 }
 
-pub(super) fn watches_by_path(context: &AdminContext) -> Result<Vec<PathSession>, NoMemory> {
-    watches(context, |session, path| (path, session))
+pub(super) fn watches_by_path(
+    context: &AdminContext,
+    viewer: Viewer<'_>,
+) -> Result<Vec<PathSession>, NoMemory> {
+    watches(context, viewer, |session, path| (path, session), |(path, _)| path)
 }
 
 fn watches<T: Ord>(
     context: &AdminContext,
+    mut viewer: Viewer<'_>,
     row: fn(i64, Arc<str>) -> T,
+    path_of: fn(&T) -> &str,
 ) -> Result<Vec<T>, NoMemory> {
     let sessions: HashMap<_, _> =
         connections(context)?.iter().map(|c| (c.id.0, c.session)).collect();
@@ -53,13 +63,22 @@ fn watches<T: Ord>(
         }
     }
     drop(watches);
+    let frozen = db.freeze_for_reads(None, None);
     drop(db);
+    rows.retain(|row| {
+        background::step();
+        viewer.visible_prefix(&frozen.tree, path_of(row)).is_some()
+    });
+    drop(frozen);
     background::sort(&mut rows);
     Ok(rows)
 }
 
 /// Sorted. The paths are copied, since a slow receiver must not keep a frozen view.
-pub(super) fn ephemerals(context: &AdminContext) -> Result<Vec<SessionPath>, NoMemory> {
+pub(super) fn ephemerals(
+    context: &AdminContext,
+    mut viewer: Viewer<'_>,
+) -> Result<Vec<SessionPath>, NoMemory> {
     // Concurrent callers could all reserve the same memory, since they fill it slowly.
     static COLLECTING: Mutex<()> = Mutex::new(());
     let _collecting = COLLECTING.lock();
@@ -72,6 +91,12 @@ pub(super) fn ephemerals(context: &AdminContext) -> Result<Vec<SessionPath>, NoM
     for (session, owned) in owners {
         let ids: Vec<_> = owned.iter().inspect(|_| background::step()).copied().collect();
         znodes.push((session, ids));
+    }
+    for (_, ids) in &mut znodes {
+        ids.retain(|id| {
+            background::step();
+            viewer.may_see(&tree, *id)
+        });
     }
     let mut bytes = 0;
     for id in znodes.iter().flat_map(|(_, ids)| ids) {

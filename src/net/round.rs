@@ -1,6 +1,7 @@
 //! What an I/O thread lends its connections for one batch of readiness, and what it counts in it.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use super::op_counts;
 use super::options::Options;
@@ -13,7 +14,7 @@ use crate::base::metrics::ServerMetrics;
 use crate::pipeline::read::{ReadView, is_walk};
 use crate::pipeline::throttle::SessionKind;
 use crate::pipeline::{ConnId, IoEvent};
-use crate::wire::code;
+use crate::wire::{Id, code};
 
 /// The words that a new connection may begin with instead of a length. The last is what telnet
 /// sends when it hangs up. Java: `FourLetterCommands`.
@@ -44,10 +45,12 @@ pub fn is_four_letter_word(word: &[u8; 4]) -> bool {
 }
 
 /// A four-letter word to be answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FourLetterWord {
     pub conn: ConnId,
     pub peer: SocketAddr,
+    /// The connection's address, and its certificate if it has one.
+    pub ids: Arc<[Id]>,
     pub word: [u8; 4],
     /// What follows `stmk`.
     pub mask: Option<i64>,

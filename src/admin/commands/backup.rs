@@ -1,6 +1,7 @@
 //! Backup and restore through the AdminServer's `snapshot` and `restore` commands. Java:
 //! `SnapshotCommand`, `RestoreCommand`, `RateLimiter`.
 
+mod clearance;
 mod transactions;
 
 use std::fmt;
@@ -10,39 +11,39 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::{Call, Command, Method, failure, respond};
+use crate::admin::access::{self, Denied};
 use crate::admin::backup_status::BackupStatus;
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Content, Request, Response};
 use crate::admin::json::Json;
+use crate::admin::protection::Need;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
 use crate::replica::Replica;
-use crate::storage::{SnapshotFile, snapshot};
-use transactions::Bookmarks;
+use crate::storage::{RealDisk, SnapshotFile, snap_store, snapshot};
+use crate::wire::Id;
+use transactions::LogReads;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::privileged(&["restore", "rest"], Method::Post, |call| {
-        call.state.restore(call.context, call.body)
+        let (context, request, ids) = (call.context, call.request, &call.ids);
+        let authorize = || access::check(context, request, ids, Need::AllPermissions);
+        call.state.restore(context, call.body, &authorize)
     }),
-    Command::privileged(&["snapshot", "snap"], Method::Get, |call| {
-        call.state.snapshot(call.context, call.request)
+    Command::for_backups(&["snapshot", "snap"], Method::Get, |call| {
+        call.state.snapshot(call.context, call.request, &call.ids)
     }),
-    Command::privileged(&["transactions"], Method::Get, |call| {
+    Command::for_backups(&["transactions"], Method::Get, |call| {
         if !call.context.config.admin_snapshot_enabled {
             return call.failure(503, SNAPSHOT_DISABLED);
         }
         call.is_periodic = call.parameter("follow").is_some();
-        let after = call.parameter("after");
-        transactions::transactions(
-            call.context,
-            &call.state.bookmarks,
-            after,
-            call.parameter("upto"),
-        )
-        .unwrap_or_else(|(status, message)| call.failure(status, message))
+        let (after, limit) = (call.parameter("after"), call.parameter("upto"));
+        transactions::transactions(call.context, &call.state.logs, &call.ids, after, limit)
+            .unwrap_or_else(|(status, message)| call.failure(status, message))
     }),
-    Command::privileged(&["backup_status"], Method::Post, backup_status),
+    Command::for_backups(&["backup_status"], Method::Post, backup_status),
 ];
 
 /// Records how current a backup is, and tells it how far this server is, so that it can choose a
@@ -94,7 +95,7 @@ impl RateLimiter {
 /// Runs snapshots and restores, rate-limited and one at a time.
 pub struct Backup {
     state: Mutex<BackupState>,
-    bookmarks: Bookmarks,
+    logs: LogReads,
 }
 
 struct BackupState {
@@ -104,6 +105,8 @@ struct BackupState {
     busy: bool,
     metrics: Arc<ServerMetrics>,
 }
+
+type Authorize<'a> = &'a dyn Fn() -> Result<(), Denied>;
 
 const BUSY: &str = "Another snapshot or restore is in progress. Retry later";
 
@@ -124,7 +127,7 @@ impl Backup {
             busy: false,
             metrics,
         };
-        Self { state: Mutex::new(state), bookmarks: Bookmarks::default() }
+        Self { state: Mutex::new(state), logs: LogReads::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, BackupState> {
@@ -142,7 +145,7 @@ impl Backup {
     }
 
     /// Takes a snapshot, and streams it unless `streaming=false`.
-    pub fn snapshot(&self, context: &AdminContext, request: &Request) -> Response {
+    pub fn snapshot(&self, context: &AdminContext, request: &Request, ids: &[Id]) -> Response {
         let config = &context.config;
         let reject = |status, error: &str| failure(status, "snapshot", error.to_owned());
         if !config.admin_snapshot_enabled {
@@ -157,7 +160,7 @@ impl Backup {
         }
         let streaming = request.parameters.get("streaming");
         let streaming = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        let outcome = self.exclusively(|| take_snapshot(context, streaming));
+        let outcome = self.exclusively(|| take_snapshot(context, ids, streaming));
         let retry_after = outcome.is_none().then(|| ("Retry-After", "1".to_owned()));
         outcome.unwrap_or_else(|| Err(BUSY.to_owned())).unwrap_or_else(|error| {
             self.state().metrics.snapshot_error_count.add(1);
@@ -173,7 +176,12 @@ impl Backup {
     }
 
     /// Replaces the data tree with the uploaded snapshot.
-    pub fn restore(&self, context: &AdminContext, body: &mut Body<'_, '_>) -> Response {
+    pub fn restore(
+        &self,
+        context: &AdminContext,
+        body: &mut Body<'_, '_>,
+        authorize: Authorize<'_>,
+    ) -> Response {
         let reject = |status, error: &str| failure(status, "restore", error.to_owned());
         if !context.config.admin_restore_enabled {
             return reject(503, "Restore command is disabled. Set admin.restore.enabled=true");
@@ -189,7 +197,7 @@ impl Backup {
             );
         }
         let started = Instant::now();
-        match self.restore_upload(context, body) {
+        match self.restore_upload(context, body, authorize) {
             Ok(zxid) => {
                 self.state().metrics.restore_time.add(started.elapsed().as_millis() as i64);
                 respond(200, "restore", vec![("last_zxid".to_owned(), zxid.into())])
@@ -208,6 +216,7 @@ impl Backup {
         &self,
         context: &AdminContext,
         body: &mut Body<'_, '_>,
+        authorize: Authorize<'_>,
     ) -> Result<i64, String> {
         if context.config.distributed {
             return Err(NOT_STANDALONE.to_owned());
@@ -217,6 +226,8 @@ impl Backup {
         let upload = Upload { body, memory: &context.view.memory };
         let tree = snapshot::read_upload(upload, options, max_field).map_err(|e| e.to_string())?;
         let zxid = check_zxid(tree.last_zxid()).map_err(|e| e.to_string())?;
+        // The caller decides how long the upload takes, and ACLs may have changed meanwhile.
+        authorize().map_err(|denied| denied.to_string())?;
         if self.exclusively(|| context.status.restore(tree)).ok_or(BUSY)? {
             Ok(zxid)
         } else {
@@ -264,8 +275,16 @@ fn check_zxid(zxid: i64) -> Result<i64, ZxidOutOfRange> {
     if (0..=MAX_RESTORED_ZXID).contains(&zxid) { Ok(zxid) } else { Err(ZxidOutOfRange(zxid)) }
 }
 
-fn take_snapshot(context: &AdminContext, streaming: bool) -> Result<Response, String> {
-    let SnapshotFile { path, zxid, size } = context.status.snapshot()?;
+fn take_snapshot(context: &AdminContext, ids: &[Id], streaming: bool) -> Result<Response, String> {
+    let file = context.status.snapshot()?;
+    // The tree may have changed since the caller was authorized.
+    let is_permitted = access::bypasses_acls(context, ids)
+        || snap_store::all_acls(&RealDisk, &file, |acl| access::may_copy(context, acl, ids))
+            .map_err(|e| format!("Cannot read {}: {e}", file.path.display()))?;
+    if !is_permitted {
+        return Ok(failure(403, "snapshot", Denied::ClosedHistory.to_string()));
+    }
+    let SnapshotFile { path, zxid, size } = file;
     let mut response = respond(200, "snapshot", Vec::new());
     response.headers.push(("last_zxid", format!("0x{zxid:x}")));
     response.headers.push(("snapshot_size", size.to_string()));

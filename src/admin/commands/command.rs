@@ -8,7 +8,7 @@ use crate::admin::access::{self, Denied};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Request, Response};
 use crate::admin::json::Json;
-use crate::admin::protection;
+use crate::admin::protection::{self, Need};
 use crate::admin::words::NOT_SERVING;
 use crate::base::whitespace::JavaTrim;
 use crate::net::Serving;
@@ -41,7 +41,7 @@ enum Action<S> {
     Open(Run<S>),
     Read(Run<S>),
     Audited(Run<S>),
-    Privileged(Run<S>),
+    Privileged(Run<S>, Need),
 }
 
 /// A request for a command.
@@ -107,7 +107,8 @@ impl<S> Command<S> {
         Self::new(names, Method::Get, Action::Query(query))
     }
 
-    /// Like [`Self::query`], but the command builds the response.
+    /// Like [`Self::query`], but the command builds the response, in which it must name only the
+    /// znodes that [`Call::ids`] may see.
     pub const fn open(names: &'static [&'static str], run: Run<S>) -> Self {
         Self::new(names, Method::Get, Action::Open(run))
     }
@@ -119,7 +120,12 @@ impl<S> Command<S> {
 
     /// A command for callers that pass [`access::check`]. Requests for it are audited.
     pub const fn privileged(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
-        Self::new(names, method, Action::Privileged(run)).changing_state()
+        Self::new(names, method, Action::Privileged(run, Need::AllPermissions)).changing_state()
+    }
+
+    /// Like [`Self::privileged`], for a command that a backup needs, and that changes no znode.
+    pub const fn for_backups(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
+        Self::new(names, method, Action::Privileged(run, Need::Copy)).changing_state()
     }
 
     /// Like [`Self::privileged`], but the command must itself authorize [`Call::ids`].
@@ -160,7 +166,7 @@ impl<S> Command<S> {
             is_periodic: false,
         };
         let response = self.check_and_run(alias, &mut call);
-        if matches!(self.action, Action::Audited(_) | Action::Privileged(_)) {
+        if matches!(self.action, Action::Audited(_) | Action::Privileged(..)) {
             call.audit(response.as_ref().ok().map(|response| response.status));
         }
         response.unwrap_or_else(|rejection| rejection)
@@ -186,6 +192,8 @@ impl<S> Command<S> {
             let mut fields = vec![("command", alias.into()), ("error", denied.to_string().into())];
             if denied != Denied::OtherSite && protection::has_only_sasl_superuser(&context.config) {
                 fields.push(("remedy", protection::SASL_SUPERUSER.into()));
+            } else if matches!(denied, Denied::LockedOut(_)) {
+                fields.push(("remedy", denied.to_string().into()));
             }
             let body = Json::object(fields).to_string();
             return Err(Response::text(denied.status(), "application/json", body));
@@ -199,7 +207,7 @@ impl<S> Command<S> {
             Action::Open(run)
             | Action::Read(run)
             | Action::Audited(run)
-            | Action::Privileged(run) => run(call),
+            | Action::Privileged(run, _) => run(call),
         })
     }
 
@@ -209,12 +217,13 @@ impl<S> Command<S> {
             return Err(Denied::OtherSite);
         }
         match self.action {
-            Action::Query(_) | Action::Open(_) => {}
+            Action::Query(_) => {}
+            Action::Open(_) => call.ids = access::optional_ids(call.context, call.request),
             Action::Read(_) => call.ids = access::reader_ids(call.context, call.request)?,
             Action::Audited(_) => call.ids = access::operator_ids(call.context, call.request)?,
-            Action::Privileged(_) => {
+            Action::Privileged(_, need) => {
                 call.ids = access::operator_ids(call.context, call.request)?;
-                access::check(call.context, call.request, &call.ids)?;
+                access::check(call.context, call.request, &call.ids, need)?;
             }
         }
         Ok(())

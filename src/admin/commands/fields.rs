@@ -7,7 +7,8 @@ use crate::admin::facts::AdminContext;
 use crate::admin::http::Request;
 use crate::admin::json::Json;
 use crate::admin::monitor::{self, mode};
-use crate::admin::{Value, conf, environment, full_version, host, java_text, masking};
+use crate::admin::usage::viewer::Viewer;
+use crate::admin::{Value, access, conf, environment, full_version, host, java_text, masking};
 use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig, ServerSpec, WILDCARD};
 use crate::net::{ConnInfo, Serving};
 use crate::peer::link_stats::LinkStats;
@@ -168,8 +169,9 @@ pub fn leader(context: &AdminContext) -> Fields {
     ])
 }
 
-pub fn monitor(context: &AdminContext) -> Fields {
-    let values = monitor::current(context).into_iter();
+pub fn monitor(context: &AdminContext, request: &Request) -> Fields {
+    let ids = access::optional_ids(context, request);
+    let values = monitor::current(context, &Viewer::of(context, &ids)).into_iter();
     values.map(|(key, value)| (key, value.into())).collect()
 }
 

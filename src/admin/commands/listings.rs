@@ -8,25 +8,26 @@ use crate::admin::facts::AdminContext;
 use crate::admin::http::{Content, Response};
 use crate::admin::json::Json;
 use crate::admin::rows;
+use crate::admin::usage::viewer::Viewer;
 use crate::base::listing::Listing;
 use crate::base::memory_gauge::NoMemory;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::open(&["connections", "cons"], |call| respond(call, connections(call.context, false))),
-    Command::open(&["dump"], |call| respond(call, dump(call.context))),
+    Command::open(&["dump"], |call| respond(call, dump(call.context, viewer(call)))),
     Command::open(&["stats", "stat"], |call| {
         let stats = entries(fields::server_stats(call.context));
         respond(call, connections(call.context, true).map(|it| stats.then(it)))
     }),
     Command::open(&["watches", "wchc"], |call| {
-        let watches = rows::watches_by_session(call.context);
+        let watches = rows::watches_by_session(call.context, viewer(call));
         respond(
             call,
             watches.map(|it| groups("session_id_to_watched_paths", it, |path| path[..].into())),
         )
     }),
     Command::open(&["watches_by_path", "wchp"], |call| {
-        let watches = rows::watches_by_path(call.context);
+        let watches = rows::watches_by_path(call.context, viewer(call));
         respond(call, watches.map(|it| groups("path_to_session_ids", it, |id| Json::from(*id))))
     }),
 ];
@@ -37,10 +38,14 @@ fn connections(context: &AdminContext, brief: bool) -> Result<Listing, NoMemory>
     Ok(all.then(entry("secure_connections", "[ ]".into())))
 }
 
-fn dump(context: &AdminContext) -> Result<Listing, NoMemory> {
+fn viewer<'a>(call: &'a Call<'_, '_, '_>) -> Viewer<'a> {
+    Viewer::of(call.context, &call.ids)
+}
+
+fn dump(context: &AdminContext, viewer: Viewer<'_>) -> Result<Listing, NoMemory> {
     rows::reserve_for_sessions(context)?;
     let expiring = entries(fields::expiring_sessions(context));
-    let ephemerals = rows::ephemerals(context)?;
+    let ephemerals = rows::ephemerals(context, viewer)?;
     Ok(expiring.then(groups("session_id_to_ephemeral_paths", ephemerals, |path| path[..].into())))
 }
 

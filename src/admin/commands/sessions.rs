@@ -10,6 +10,7 @@ use super::{Call, Command, Method, listings};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Request, Response};
 use crate::admin::json::Json;
+use crate::admin::protection::Need;
 use crate::admin::{NOT_SERVING, Value, access, rows};
 use crate::base::listing::Listing;
 use crate::base::memory_gauge::NoMemory;
@@ -60,7 +61,8 @@ fn sessions(
     rows::reserve_for_sessions(context)?;
     let is_leader = matches!(context.status.role().mode, "leader" | "standalone");
     let ids = access::operator_ids(context, request);
-    let shows_identities = ids.and_then(|ids| access::check(context, request, &ids)).is_ok();
+    let shows_identities =
+        ids.and_then(|ids| access::check(context, request, &ids, Need::AllPermissions)).is_ok();
     let identities = shows_identities.then(|| context.clients.identities(INSPECT_TIMEOUT));
     let mut all = BTreeMap::<i64, SessionFacts>::new();
     for id in tracker.local.iter().flat_map(|local| &local.sets).flat_map(|(_, ids)| ids) {

@@ -7,6 +7,7 @@ use super::{Call, Command};
 use crate::admin::access;
 use crate::admin::http::Response;
 use crate::admin::json::Json;
+use crate::admin::protection::Need;
 use crate::admin::tree_scan::sizes::{self, Order, Query, Size};
 use crate::admin::usage::load::{self, RecentLoad};
 use crate::admin::usage::viewer::Viewer;
@@ -47,7 +48,7 @@ fn top(call: &Call<'_, '_, '_>) -> Response {
     let addresses = addresses
         .map(|(address, load)| recent.json([("address", address.to_string().into())], load));
     // User names are otherwise visible only in ACLs, so they need the permissions of an operator.
-    let is_operator = access::check(context, call.request, &call.ids).is_ok();
+    let is_operator = access::check(context, call.request, &call.ids, Need::AllPermissions).is_ok();
     let identities = is_operator.then(|| context.clients.identities(load::TIMEOUT));
     let sessions = load::busiest(recent.sum_by(|it| Some((it.session, it.address, it.conn))));
     let sessions = sessions.into_iter().map(|((session, address, conn), load)| {

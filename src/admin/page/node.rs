@@ -19,6 +19,9 @@ const PAGE_SIZE: usize = 200;
 /// Longer znode data is truncated.
 const MAX_DATA_BYTES: usize = 64 << 10;
 
+/// A name is in the JSON value, and in its text.
+const NAME_COPIES: usize = 2;
+
 /// An HTTP status and the reason for it.
 type HttpError = (u16, String);
 
@@ -62,6 +65,8 @@ pub fn read(context: &AdminContext, request: &Request) -> Result<Json, HttpError
     // Release the lock before scanning what may be very many children.
     drop(db);
     let (names, next) = page(view.children(id), parameter("from"));
+    let bytes = NAME_COPIES * names.iter().map(|name| name.len()).sum::<usize>();
+    context.view.memory.reserve(bytes).map_err(|error| (503, error.to_string()))?;
     Ok(Json::object([
         ("kind", kind.into()),
         ("stat", stat_json(&stat)),

@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use crate::admin::access;
 use crate::admin::facts::AdminContext;
-use crate::tree::DataTree;
+use crate::tree::{DataTree, FrozenTree, NodeId};
 use crate::wire::{Acl, Id, perms};
 
 type AclCheck<'a> = Box<dyn Fn(&[Acl]) -> bool + 'a>;
+
+/// Bounds the memory of a viewer if most znodes have an ACL of their own.
+const MAX_VERDICTS: usize = 4_096;
 
 /// The caller of a report.
 pub struct Viewer<'a> {
@@ -21,8 +24,11 @@ pub struct Viewer<'a> {
 }
 
 impl<'a> Viewer<'a> {
-    /// Applies the rules of the znode browser to the result of [`access::reader_ids`].
+    /// Applies the rules of the client port.
     pub fn of(context: &'a AdminContext, ids: &'a [Id]) -> Self {
+        if !access::may_use_client_port(context, ids) {
+            return Self::nobody();
+        }
         Self::new(move |acl| {
             context.auth.check_acl(acl, perms::READ, ids)
                 && access::check_read(context, acl, ids).is_ok()
@@ -49,6 +55,9 @@ impl<'a> Viewer<'a> {
         if self.sees_everything {
             return Some(path);
         }
+        if !tree.has_data() {
+            return None;
+        }
         let slashes = path.match_indices('/').map(|(at, _)| at);
         let ends: Vec<usize> = slashes.chain([path.len()]).collect();
         let existing = ends.partition_point(|end| tree.lookup(&path[..*end]).is_some());
@@ -58,7 +67,16 @@ impl<'a> Viewer<'a> {
         chain.all(|id| self.verdict(tree.acl(tree.node(id).acl_id()))).then_some(prefix)
     }
 
+    /// Whether a znode and all its ancestors are readable.
+    pub fn may_see(&mut self, tree: &FrozenTree, id: NodeId) -> bool {
+        let mut chain = std::iter::successors(Some(id), |id| tree.node(*id).parent());
+        self.sees_everything || chain.all(|id| self.verdict(tree.acl(tree.node(id).acl_id())))
+    }
+
     fn verdict(&mut self, acl: &Arc<[Acl]>) -> bool {
+        if self.verdicts.len() == MAX_VERDICTS {
+            self.verdicts.clear();
+        }
         let check = || (Arc::clone(acl), (self.may_read)(acl));
         self.verdicts.entry(acl.as_ptr()).or_insert_with(check).1
     }

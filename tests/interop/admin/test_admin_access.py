@@ -84,14 +84,14 @@ def test_a_restrictive_acl_anywhere_protects_the_server(lab, ours):
     assert client.call(wire.GET_DATA, string("/a/closed") + b"\0") == -102
     check = subprocess.check_output([zk.binary(), "check", server.config_file()], text=True)
     assert "snapshot and restore need a proven identity" in check
-    assert "Warning: Root ACL is open" in check
+    assert "Warning: Account lacks" not in check
 
     bob, address = {"Authorization": "digest bob:secret"}, {"Authorization": "ip"}
     for entry, headers, expected in [
         (BOB[0], bob, 200),
         (BOB[0], {"Authorization": "digest bob:guess"}, 403),
         ((1, *BOB[0][1:]), bob, 403),
-        ((wire.ALL, "ip", "127.0.0.1"), address, 200),
+        ((wire.ALL, "ip", "127.0.0.1"), address, 403),
         ((wire.ALL, "ip", "0.0.0.0/0"), address, 403),
     ]:
         set_root_acl(client, [*wire.WORLD, entry])

@@ -8,6 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
+use super::clearance::{Clearances, Reader};
+use crate::admin::access::{self, Denied};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Content, Response};
 use crate::admin::words::NOT_SERVING;
@@ -16,6 +18,7 @@ use crate::storage::log_range::LogRange;
 use crate::storage::log_reader::{Bookmark, HEADER, RawTxn, log_files};
 use crate::storage::{Layout, RealDisk, StorageError, committed, snap_store};
 use crate::tree::{FrozenTree, node_digest};
+use crate::wire::{Acl, Id};
 
 /// How long the log of a follower may lag behind the commits that it has applied.
 const LOG_LAG: Duration = Duration::from_secs(3);
@@ -27,10 +30,17 @@ const MAX_RANGES: usize = 1_000;
 /// Enough for several backups that follow one member, each of which also reads from the others.
 const MAX_BOOKMARKS: usize = 16;
 
+/// What is remembered between requests.
+#[derive(Default)]
+pub(super) struct LogReads {
+    bookmarks: Bookmarks,
+    clearances: Clearances,
+}
+
 /// Where the latest responses have ended in the logs. A backup that asks twice per second would
 /// otherwise make the server scan the whole newest log each time.
 #[derive(Default)]
-pub(super) struct Bookmarks(Mutex<Vec<Bookmark>>);
+struct Bookmarks(Mutex<Vec<Bookmark>>);
 
 impl Bookmarks {
     fn all(&self) -> MutexGuard<'_, Vec<Bookmark>> {
@@ -48,12 +58,14 @@ impl Bookmarks {
 /// An HTTP status and its message.
 type Failure = (u16, String);
 
-/// Without `after`, or if the logs have a gap after it, the body is a log without records.
+/// Without `after`, or if the logs have a gap after it, the body is a log without records. Logs that
+/// the caller may not copy count as a gap, so that its backup goes on from a new snapshot.
 /// `after=oldest` selects all that the logs hold since their last gap, and lists every range of
 /// committed transactions in the header `ranges`. `limit` ends the body at an earlier zxid.
 pub(super) fn transactions(
     context: &AdminContext,
-    bookmarks: &Bookmarks,
+    LogReads { bookmarks, clearances }: &LogReads,
+    ids: &[Id],
     after: Option<&str>,
     limit: Option<&str>,
 ) -> Result<Response, Failure> {
@@ -61,16 +73,7 @@ pub(super) fn transactions(
     let after = zxid_parameter("after", after.filter(|_| !wants_all))?;
     let limit = zxid_parameter("upto", limit)?.unwrap_or(i64::MAX);
     let (upto, digest, time) = committed_state(context).ok_or((503, NOT_SERVING.to_owned()))?;
-    let mut response = Response::text(200, "application/octet-stream", "");
-    response.headers.push(("last_zxid", format!("{upto:#x}")));
-    response.headers.push(("digest", digest.to_string()));
-    response.headers.push(("time", time.to_string()));
-    let ensemble =
-        context.status.inspect(|status| Some((status.ensemble_id()?, status.voters_checksum())));
-    if let Some((id, voters)) = ensemble.flatten() {
-        response.headers.push(("ensemble_id", id.to_string()));
-        response.headers.push(("voters", voters.to_string()));
-    }
+    let mut response = describe_state(context, (upto, digest, time));
     if after.is_none()
         && !wants_all
         && let Some((czxid, ctime)) = oldest_znode(context)?
@@ -96,22 +99,46 @@ pub(super) fn transactions(
             size
         })
     };
-    let size = match measured {
-        Ok(size) => size,
+    let may_copy = &|acl: &[Acl]| access::may_copy(context, acl, ids);
+    let reader = Reader { ids, may_copy, layout: &layout, bookmarks: &known };
+    let permitted = measured.and_then(|size| {
+        let is_exempt = size == 0 || access::bypasses_acls(context, ids);
+        Ok((is_exempt || clearances.permit(&reader, range)?).then_some(size))
+    });
+    let size = match permitted {
+        Ok(Some(size)) => Ok(size),
+        Ok(None) if wants_all => return Err((403, Denied::ClosedHistory.to_string())),
+        Ok(None) => Err(Denied::ClosedHistory.to_string()),
         Err(StorageError::Io { source, .. }) if source.kind() != io::ErrorKind::NotFound => {
             return Err((500, format!("Cannot read the transaction log: {source}")));
         }
-        Err(error) => {
-            log::warn!("Cannot continue a backup after zxid {:#x}: {}", range.0, error.finding());
-            response.headers.push(("gap", "true".to_owned()));
-            range.0 = upto;
-            0
-        }
+        Err(error) => Err(error.finding().to_string()),
     };
+    let size = size.unwrap_or_else(|cause| {
+        log::warn!("Cannot continue a backup after zxid {:#x}: {cause}", range.0);
+        response.headers.push(("gap", "true".to_owned()));
+        range.0 = upto;
+        0
+    });
     let pipe =
         send(layout, range, known).map_err(|error| (500, format!("Cannot send logs: {error}")))?;
     response.content = Content::File(pipe, HEADER.len() as u64 + size);
     Ok(response)
+}
+
+/// A response with the headers that describe a [`committed_state`] and the ensemble.
+fn describe_state(context: &AdminContext, (zxid, digest, time): (i64, i64, i64)) -> Response {
+    let mut response = Response::text(200, "application/octet-stream", "");
+    response.headers.push(("last_zxid", format!("{zxid:#x}")));
+    response.headers.push(("digest", digest.to_string()));
+    response.headers.push(("time", time.to_string()));
+    let ensemble =
+        context.status.inspect(|status| Some((status.ensemble_id()?, status.voters_checksum())));
+    if let Some((id, voters)) = ensemble.flatten() {
+        response.headers.push(("ensemble_id", id.to_string()));
+        response.headers.push(("voters", voters.to_string()));
+    }
+    response
 }
 
 fn format_ranges(ranges: &[(i64, i64)]) -> String {
