@@ -2,9 +2,15 @@
 client repeats an expensive operation.
 
 `ironkeeper bench isolation` first finds that client's limit on each server. The light clients are
-then measured beside the same operation at one pace, because a faster server would get more load."""
+then measured beside the same operation at one pace, because a faster server would get more load.
 
+`--rows 'acl-*'` measures the AdminServer's checks of ACLs instead, on a million znodes that each
+have an ACL of their own. Java has no such checks."""
+
+import base64
 import contextlib
+import hashlib
+import http.client
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -18,7 +24,7 @@ from loads import WARMUP
 from plan import Plan
 from raw_client import Client, close_sessions, create, multi, set_data
 from results import PACE, Figures, Rounds, Tables, markdown
-from servers import Server, running
+from servers import Server, free_ports, running
 
 # The pace, as a share of the slowest server's limit beside the light clients.
 SHARE_OF_LIMIT = 0.5
@@ -90,6 +96,19 @@ WORKLOADS = {
 }
 
 
+BACKUP_USER = "backup:secret"
+# The titles and the AdminServer commands.
+GUARDS = {
+    "acl-check": ("checks a million ACLs", "check_access"),
+    "acl-snapshot": ("takes snapshots without a superuser", "snapshot?streaming=false"),
+    "acl-dump": ("filters 200,000 ephemerals", "dump"),
+    "acl-watches": ("filters 200,000 watches", "watches_by_path"),
+}
+# As often as a continuous backup asks.
+GUARDS_PER_SECOND = 2
+GUARD_BASELINE = "idle with a million ACLs"
+
+
 def children_of(plan: Plan) -> int:
     return 2_000 if plan.quick else 200_000
 
@@ -138,8 +157,85 @@ def paced(figures: Figures, servers: list[Server], name: str, pace: float, plan:
     close_sessions([client])
 
 
+def create_distinct_acls(owner: Client, znodes: int) -> None:
+    """The backup user has all permissions on every znode. A fifth are ephemeral, and watched."""
+    digest = base64.b64encode(hashlib.sha1(BACKUP_USER.encode()).digest()).decode()
+    backup = (wire.ALL, "digest", f"backup:{digest}")
+    root_acl = wire.acls([*wire.WORLD, backup])
+    owner.call((wire.SET_ACL, wire.string("/") + root_acl + wire.i32(-1)))
+    for first in range(0, znodes, CREATES_PER_MULTI):
+        paths = [f"/acls-{first // 10_000}/{n}" for n in range(first, first + CREATES_PER_MULTI)]
+        if first % 10_000 == 0:
+            owner.call(create(f"/acls-{first // 10_000}"))
+        is_ephemeral = first < znodes // 5
+        acls = [[(wire.ALL, "digest", f"{path}:hash"), backup] for path in paths]
+        bodies = [
+            wire.create(path, b"", acl, int(is_ephemeral))
+            for path, acl in zip(paths, acls, strict=True)
+        ]
+        owner.call(multi((wire.CREATE, body) for body in bodies))
+        if is_ephemeral:
+            watches = wire.i64(2**63 - 1) + wire.strings(paths) + wire.i32(0) + wire.i32(0)
+            owner.call((wire.SET_WATCHES, watches))
+
+
+def admin_commands(port: int, owner: Client, command: str | None) -> Steps:
+    """Also keeps the session of `owner` alive."""
+    while True:
+        owner.call((wire.PING, b""))
+        if command:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+                headers = {"Authorization": f"digest {BACKUP_USER}"}
+                connection.request("GET", f"/commands/{command}", headers=headers)
+                response = connection.getresponse()
+                if response.status != http.client.OK:
+                    raise RuntimeError(f"{command} has failed: {response.read()!r}")
+                response.read()
+        yield
+
+
+def guarded(figures: Figures, servers: list[Server], title: str, steps: Steps, plan: Plan) -> None:
+    done = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        reached = pool.submit(repeat, steps, GUARDS_PER_SECOND, done)
+        try:
+            light_clients(figures, servers, title, plan)
+        finally:
+            done.set()
+    figures[f"{title}: {PACE}"] = reached.result()
+
+
+def measure_guards(rounds: Rounds, plan: Plan, count: int, names: list[str]) -> None:
+    for kind in (kind for kind in plan.kinds if kind != "java"):
+        servers, ports = plan.new_servers(kind, count, plan.directory / f"{kind}-acls"), {}
+        for server in servers:
+            ports[server] = free_ports(1)[0]
+            with server.config.open("a") as config:
+                config.write(
+                    "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n"
+                    f"admin.serverPort={ports[server]}\nadmin.rateLimiterIntervalInMS=0\n"
+                )
+        with running(servers) as leader_last:
+            leader = leader_last[-1]
+            owner = Client(leader).connected()
+            create_distinct_acls(owner, 5 * children_of(plan))
+            for title, command in [(GUARD_BASELINE, None), *(GUARDS[name] for name in names)]:
+                steps = admin_commands(ports[leader], owner, command)
+                rounds.each({kind: leader_last[::-1]}, guarded, title, steps, plan)
+
+
 def measure(plan: Plan, count: int) -> Rounds:
-    rounds, names, groups = plan.new_rounds(), plan.select(WORKLOADS), {}
+    rounds = plan.new_rounds()
+    names = plan.select([*WORKLOADS, *GUARDS] if plan.rows else WORKLOADS)
+    if workloads := [name for name in names if name in WORKLOADS]:
+        measure_workloads(rounds, plan, count, workloads)
+    if guards := [name for name in names if name in GUARDS]:
+        measure_guards(rounds, plan, count, guards)
+    return rounds
+
+
+def measure_workloads(rounds: Rounds, plan: Plan, count: int, names: list[str]) -> None:
+    groups = {}
     with contextlib.ExitStack() as stack:
         for kind in plan.kinds:
             servers = plan.new_servers(kind, count)
@@ -160,15 +256,16 @@ def measure(plan: Plan, count: int) -> Rounds:
             figure = f"{WORKLOADS[name].title}, {LIMITS[1]}: ops/s"
             slowest = min(median(rounds.values(kind, figure)) for kind in plan.kinds)
             rounds.each(groups, paced, name, SHARE_OF_LIMIT * slowest, plan)
-    return rounds
 
 
 def tables(rounds: Rounds) -> Tables:
     titles = [workload.title for workload in WORKLOADS.values()]
     columns = [PACE, *(f"{column}, ms" for column in LATENCIES)]
+    guards = [GUARD_BASELINE, *(title for title, _ in GUARDS.values())]
+    measured_guards = [title for title in guards if f"{title}: {PACE}" in rounds.names]
     latencies = [
         [title, *(rounds.pair(f"{title}: {column}") for column in columns)]
-        for title in ["idle", *titles]
+        for title in ["idle", *titles, *measured_guards]
     ]
     limits = []
     for title in titles:

@@ -58,8 +58,8 @@ impl Bookmarks {
 /// An HTTP status and its message.
 type Failure = (u16, String);
 
-/// Without `after`, or if the logs have a gap after it, the body is a log without records. Logs that
-/// the caller may not copy count as a gap, so that its backup goes on from a new snapshot.
+/// Without `after`, or if the logs have a gap after it, the body is a log without records. Logs
+/// that the caller may not copy count as a gap, so that its backup goes on from a new snapshot.
 /// `after=oldest` selects all that the logs hold since their last gap, and lists every range of
 /// committed transactions in the header `ranges`. `limit` ends the body at an earlier zxid.
 pub(super) fn transactions(
