@@ -50,6 +50,16 @@ impl Acl {
     pub fn world(perms: i32) -> Vec<Acl> {
         vec![Acl { perms, id: Id::new("world", "anyone") }]
     }
+
+    /// Grants nothing, and marks the empty znodes with which commands advance sequence counters.
+    /// They have nothing to protect, so they must not count as private.
+    pub(crate) fn placeholder() -> Acl {
+        Acl { perms: 0, id: Id::new("ip", "0.0.0.0/32") }
+    }
+
+    pub(crate) fn is_placeholder(acl: &[Acl]) -> bool {
+        acl.first().is_some_and(|first| first.perms == 0 && *first == Self::placeholder())
+    }
 }
 
 /// A znode's stat as clients see it: 68 bytes.

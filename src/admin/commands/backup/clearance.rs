@@ -91,12 +91,6 @@ impl Reader<'_> {
 
     fn may_copy_txn(&self, txn: &Txn) -> bool {
         let acl = match txn {
-            // A placeholder of `import`: it has no data, and no client can give it any.
-            Txn::Create(it) | Txn::Create2(it)
-                if it.data.is_none() && it.acl.iter().all(|entry| entry.perms == 0) =>
-            {
-                return true;
-            }
             Txn::Create(it) | Txn::Create2(it) => &it.acl,
             Txn::CreateContainer(it) => &it.acl,
             Txn::CreateTtl(it) => &it.acl,

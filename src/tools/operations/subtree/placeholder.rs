@@ -48,7 +48,7 @@ impl Anchor {
 }
 
 fn hidden() -> Vec<Acl> {
-    Acl::world(0)
+    vec![Acl::placeholder()]
 }
 
 /// Returns whether the server has accepted it. The ACL is set by a second request, whose replay
@@ -58,7 +58,7 @@ fn create_anchor(client: &mut TreeClient) -> Result<bool> {
     let create = CreateRequest {
         path: prefix.clone(),
         data: None,
-        acl: Some(Acl::world(perms::ADMIN)),
+        acl: Some([hidden(), Acl::world(perms::ADMIN)].concat()),
         flags: CreateMode::EphemeralSequential as i32,
     };
     let request = Request { path: &prefix, op: code::CREATE, body: create.to_bytes() };
