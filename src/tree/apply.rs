@@ -85,6 +85,7 @@ impl DataTree {
         self.last_zxid = self.last_zxid.max(header.zxid);
         let now = ZxidDigest { zxid: header.zxid, ..self.zxid_digest() };
         self.history.applied(now);
+        self.review_snapshot_digest();
         applied
     }
 

@@ -5,6 +5,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::error::{Result, StorageError};
 use crate::storage::log_reader::{LogCursor, files_after, log_files};
 use crate::storage::recovery::is_first;
+use crate::storage::snap_store::SnapshotFile;
 use crate::storage::state::damage::Damage;
 use crate::storage::state::epoch_floor;
 use crate::storage::state::last_log::{Mismatch, Problem};
@@ -83,7 +84,24 @@ impl DataDir<'_> {
     fn consistent_prefix(&self, limit: i64, watermark: &Watermark) -> Result<DataTree> {
         let disk = self.disk;
         let snapshots = snap_store::snapshots(disk, &self.layout.snap_dir())?;
-        let base = snapshots.iter().find_map(|f| snap_store::load(disk, f, self.options.tree).ok());
+        for file in &snapshots {
+            let Ok(base) = snap_store::load(disk, file, self.options.tree) else { continue };
+            let tree = self.prefix_from(Some(base), &snapshots, limit, watermark)?;
+            if !tree.contradicts_its_snapshot() {
+                return Ok(tree);
+            }
+        }
+        self.prefix_from(None, &snapshots, limit, watermark)
+    }
+
+    fn prefix_from(
+        &self,
+        base: Option<DataTree>,
+        snapshots: &[SnapshotFile],
+        limit: i64,
+        watermark: &Watermark,
+    ) -> Result<DataTree> {
+        let disk = self.disk;
         let mut has_base = base.is_some();
         let mut tree = base.unwrap_or_else(|| DataTree::new(self.options.tree));
         let mut cursor = self.logs_after(tree.last_zxid(), watermark)?;

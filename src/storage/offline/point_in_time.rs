@@ -161,7 +161,8 @@ impl Replay {
     /// not while it holds parts of later transactions from a fuzzy Java snapshot.
     pub fn verify(&mut self) -> Result<bool> {
         self.tree.end_replay();
-        let has_mismatch = self.tree.digest_mismatches() > 0;
+        let has_mismatch =
+            self.tree.digest_mismatches() > 0 || self.tree.contradicts_its_snapshot();
         let is_exact =
             self.is_confirmed && !has_mismatch || !self.tree.is_fuzzy() && !self.is_ahead();
         if has_mismatch && is_exact {
