@@ -94,6 +94,10 @@ impl Disk for GuardedDisk {
         self.checked()?.create_dir_all(dir)
     }
 
+    fn close_to_others(&self, dir: &Path) -> io::Result<bool> {
+        self.checked()?.close_to_others(dir)
+    }
+
     fn create(&self, path: &Path, existing: Existing) -> io::Result<Box<dyn DiskFile>> {
         self.checked()?.create(path, existing)
     }

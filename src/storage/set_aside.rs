@@ -6,11 +6,11 @@
 //! The commit point is the rename of the complete snapshot to a marker name that includes the
 //! set-aside directory. [`finish`] completes the operation whenever it finds such a name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::disk::{Disk, Existing};
+use super::disk::{self, Disk, Existing};
 use super::error::{Result, StorageError};
 use super::excluded_files;
 use super::layout::{self, Layout, VERSION_DIR};
@@ -42,15 +42,16 @@ pub(super) fn replace_after(
 ) -> Result<SnapshotFile> {
     let snap_dir = layout.snap_dir();
     for dir in [&snap_dir, &layout.log_dir()].into_iter().filter(|dir| !disk.is_dir(dir)) {
-        disk.create_dir_all(dir).map_err(StorageError::io("creating", dir))?;
+        layout::create_data_dir(disk, dir).map_err(StorageError::io("creating", dir))?;
     }
+    close_to_others(disk, layout);
     let mut saved = snap_store::save_by(disk, &snap_dir, tree, options, |tmp, path| {
         let folder = new_folder(disk, layout);
         for root in roots(layout) {
             let from = root.join(VERSION_DIR);
             if history_files(disk, &from)?.iter().any(|name| from.join(name) != tmp) {
                 let parent = if is_movable(disk, &from, root)? { root } else { &from };
-                disk.create_dir_all(&parent.join(&folder).join(VERSION_DIR))?;
+                layout::create_data_dir(disk, &parent.join(&folder).join(VERSION_DIR))?;
             }
         }
         prepare()?;
@@ -61,6 +62,30 @@ pub(super) fn replace_after(
         saved.path = path;
     }
     Ok(saved)
+}
+
+/// Closes the directories of the logs and snapshots, current or set aside, to other local users.
+pub(super) fn close_to_others(disk: &dyn Disk, layout: &Layout) {
+    for root in BTreeSet::from(roots(layout)) {
+        let mut folders = disk.list_dirs(root).unwrap_or_default();
+        folders.retain(|name| name.starts_with(PREFIX));
+        let parents = folders.iter().map(|name| root.join(name)).chain([root.into()]);
+        for dir in parents.map(|parent| parent.join(VERSION_DIR)) {
+            let has_data = || history_files(disk, &dir).is_ok_and(|names| !names.is_empty());
+            match disk.close_to_others(&dir) {
+                Ok(true) if has_data() => log::warn!(
+                    "Data open to all local users: a start closes {} to all but its owner and \
+                     group. If another user's backup job reads it, add that user to the group",
+                    dir.display()
+                ),
+                Err(e) if disk::is_exposed(&dir) => log::warn!(
+                    "Data open to all local users: cannot close {}: {e}. Run 'chmod o=' on it",
+                    dir.display()
+                ),
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Completes a committed [`replace`], if any, and returns the snapshot's path. Startup calls this
@@ -81,7 +106,7 @@ pub fn finish(disk: &dyn Disk, layout: &Layout) -> Result<Option<PathBuf>> {
             if names.is_empty() {
                 continue;
             }
-            disk.create_dir_all(&to).map_err(StorageError::io("creating", &to))?;
+            layout::create_data_dir(disk, &to).map_err(StorageError::io("creating", &to))?;
         }
         log::warn!(
             "Setting aside logs and snapshots: moving them from {} to {}",

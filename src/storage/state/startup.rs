@@ -153,7 +153,7 @@ impl Plan {
         let Some(mismatch) = files.mismatch.clone() else { return Ok(()) };
         if is_superseded.map_err(Obstacle::Refusal)? {
             self.warning = Some(Warning::Superseded(mismatch));
-        } else if mismatch.has_own_dirs {
+        } else if mismatch.is_import() {
             self.warning = Some(Warning::FilesReplaced(mismatch));
         } else {
             return Err(Obstacle::Refusal(mismatch.as_refusal()));

@@ -3,8 +3,9 @@
 //! Java: `TxnLogToolkit`, `LogChopper`.
 
 use std::fmt::Write as _;
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -156,7 +157,7 @@ fn recover(
     out: &mut impl Write,
 ) -> io::Result<()> {
     let target = with_suffix(path, ".fixed");
-    let mut copy = BufWriter::new(owner::with_file(&target, |path| File::create_new(path))?);
+    let mut copy = BufWriter::new(create_copy(path, &target, File::options().create_new(true))?);
     copy.write_all(header)?;
     let mut count = 0;
     let mut fixed = 0;
@@ -234,10 +235,16 @@ fn chop(
     if before != Some(last) {
         return Err(io::Error::other(format!("zxid {last:#x} not found")));
     }
-    let mut file = owner::with_file(&target, |path| File::create(path))?;
+    let mut file = create_copy(path, &target, File::options().create(true).truncate(true))?;
     file.write_all(&copy)?;
     file.sync_all()?;
     writeln!(out, "Chopping at {last:x} new log has {count} records")
+}
+
+/// Creates a file that is no more readable than the log.
+fn create_copy(log: &Path, target: &Path, options: &mut OpenOptions) -> io::Result<File> {
+    let mode = log.metadata()?.mode() & 0o666 | 0o600;
+    owner::with_file(target, |path| options.write(true).mode(mode).open(path))
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

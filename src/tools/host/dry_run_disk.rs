@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::memory_guard::Shortage;
 use crate::base::sys;
-use crate::storage::disk::{DirEntry, DiskFile, Existing, parent};
+use crate::storage::disk::{DirEntry, DiskFile, Existing, is_exposed, parent};
 use crate::storage::{Disk, RealDisk};
 
 /// Backs every created file. Startup does not read back what it has just written.
@@ -55,6 +55,10 @@ impl Disk for DryRunDisk {
             self.overlay().insert(dir.into(), Some(EMPTY_FILE.into()));
         }
         Ok(())
+    }
+
+    fn close_to_others(&self, dir: &Path) -> io::Result<bool> {
+        Ok(is_exposed(dir))
     }
 
     /// For a directory that does not exist yet, checks whether it can be created.

@@ -166,6 +166,8 @@ def test_the_last_run_is_undone_by_deleting_its_log_and_its_snapshot(lab):
         server.stop()
     max(logs(server).glob("version-2/log.*"), key=log_files.zxid_of).unlink()
     log_files.files(server, "snapshot")[-1].unlink()
+    assert_refused(server, MISSING)
+    delete_named_file(server)
     assert corruption.paths_on(server.start()) == {"/kept"}
 
 
@@ -186,6 +188,7 @@ def test_a_chopped_log_names_the_snapshot_that_keeps_the_writes(lab):
     limit = int(re.search("has a zxid above (.*)", server.log.read_text())[1], 16)
     files = [*log_files.files(server, "snapshot"), *log.parent.glob("log.*")]
     corruption.remove([file for file in files if log_files.zxid_of(file) > limit])
+    (server.version_2 / "lastLog").unlink()
     assert corruption.paths_on(server.start()) == {"/kept"}
 
 
@@ -203,12 +206,12 @@ def test_release_0_4_0_starts_after_a_clean_stop_and_its_log_is_needed(lab):
     assert corruption.paths_on(with_log_dir(server).start()) == {"/current", "/earlier"}
 
 
-def test_a_deleted_log_in_the_own_directory_is_only_a_warning(lab):
+def test_a_deleted_log_in_the_own_directory_is_refused(lab):
     server = stopped(lab)
     corruption.remove(list(logs(server).glob("version-2/log.*")))
-    assert check(server).returncode == 0
+    assert_refused(server, MISSING)
+    delete_named_file(server)
     assert sees(server.start(), "/own-snapshot")
-    server.wait_logged(MISSING)
 
 
 def test_a_run_does_not_change_a_copy_of_hard_links(lab):

@@ -32,7 +32,7 @@ pub(crate) struct Mismatch {
     pub problem: Problem,
     /// The copy belongs to the record, so no directory is missing or another server's: the logs in
     /// it were deleted or replaced.
-    pub has_own_dirs: bool,
+    has_own_dirs: bool,
     layout: Layout,
     /// Whether a snapshot has data that `ironkeeper recover` can keep.
     is_recoverable: bool,
@@ -42,6 +42,11 @@ pub(crate) struct Mismatch {
 }
 
 impl Mismatch {
+    /// Whether another history was copied into the server's own directories.
+    pub fn is_import(&self) -> bool {
+        self.has_own_dirs && matches!(self.problem, Problem::ForeignLog(_))
+    }
+
     /// The error of a server that has no peer to resync from.
     pub fn as_refusal(&self) -> StorageError {
         if self.is_misplaced {
@@ -63,7 +68,12 @@ impl Mismatch {
             }
             _ => "To start from the files as they are,",
         };
+        let remedy = match self.has_own_dirs {
+            true => "Put the log back".to_owned(),
+            false => format!("Mount the right disk, or correct {setting}"),
+        };
         let hint = match self.problem {
+            _ if self.has_own_dirs => "",
             Problem::MissingLog(_) if self.has_logs => {
                 " If the server has run before this disk was mounted, the log is below the mount \
                  point: unmount the disk, start and stop the server, and mount it again."
@@ -75,8 +85,7 @@ impl Mismatch {
             _ => "",
         };
         StorageError::Datadir(format!(
-            "{self}. Mount the right disk, or correct {setting}.{hint}{recover} \
-             {otherwise} delete {}",
+            "{self}. {remedy}.{hint}{recover} {otherwise} delete {}",
             file.display()
         ))
     }

@@ -327,13 +327,15 @@ fn a_restart_and_a_later_log_need_no_fsync() {
 }
 
 #[test]
-fn logs_can_be_deleted_or_replaced_in_the_own_directories() {
+fn in_the_own_directories_a_log_may_be_replaced_but_not_be_missing() {
     for log_dir in ["/data", "/logs"] {
         let mut server = Server::new();
         server.use_log_dir(log_dir);
         server.run().unwrap();
         server.run().unwrap();
         server.remove(&format!("{log_dir}/version-2/log.2"));
+        server.assert_refused("Missing transaction log");
+        server.remove("/data/version-2/lastLog");
         assert_eq!(server.run().unwrap(), 2);
         server.remove(&format!("{log_dir}/version-2/log.2"));
         server.log_unrecorded(2);

@@ -50,8 +50,8 @@ impl fmt::Display for Truncation {
             f,
             "Log truncated below a snapshot: the logs end at zxid {zxid:#x}, but the later writes \
              remain in {snapshot}, from the last clean stop. To undo them and all writes since, \
-             stop the server, and move away every snapshot and log whose name has a zxid above \
-             {zxid:x}"
+             stop the server, delete lastLog, and move away every snapshot and log whose name has \
+             a zxid above {zxid:x}"
         )
     }
 }

@@ -186,6 +186,15 @@ impl Disk for Writer {
         self.sync_dir(above)
     }
 
+    fn close_to_others(&self, dir: &Path) -> io::Result<bool> {
+        if effective_uid() != 0 {
+            return RealDisk.close_to_others(dir);
+        }
+        let flags = libc::O_NOFOLLOW | libc::O_DIRECTORY;
+        let opened = File::options().read(true).custom_flags(flags).open(self.pin(dir)?)?;
+        RealDisk.close_to_others(&path_of(&opened))
+    }
+
     fn create(&self, path: &Path, existing: Existing) -> io::Result<Box<dyn DiskFile>> {
         let path = self.pin(path)?;
         if existing == Existing::Replace {

@@ -396,6 +396,12 @@ class Executor:
         """Follows the first advice that any server logs. One remedy must be enough."""
         for host, server in self.running.items():
             has_exited, log = not server.alive, current_log(server)
+            if has_exited and (record := re.search("Put the log back.* delete (/.*)", log)):
+                print(f"# The remedy: delete {record[1]}")
+                self.remedied.add(self.step)
+                Path(record[1]).unlink()
+                self.start([host])
+                return True
             if has_exited:
                 assert "ironkeeper recover" in log, f"host {host} exited without a remedy"
                 self._recover(host)

@@ -118,8 +118,8 @@ class Runbook:
         self.serve(without(self.hosts, first))
 
     def serve_after_deleting(self, patterns: str) -> None:
-        """Starts all hosts. Only members that still have their state files can notice a loss."""
-        may_notice = patterns != EVERYTHING and self.layout.quorum != STANDALONE
+        """Starts all hosts. Only servers that still have their state files can notice a loss."""
+        may_notice = patterns != EVERYTHING
         self.serve(self.hosts, *([QUORUM_LOST_DATA] if may_notice else []))
 
     def restart(self) -> None:
