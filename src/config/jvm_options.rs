@@ -6,6 +6,7 @@ use std::path::Path;
 use std::{fmt, io, mem};
 
 use super::files::Read;
+use super::jvm_syntax;
 use super::launch::CommandLine;
 use super::properties::without_bom;
 
@@ -17,6 +18,7 @@ pub(crate) enum OptionsError {
     UnmatchedQuote { source: String },
     Unreadable { source: String, path: String, error: io::Error },
     Misplaced { source: String, option: String },
+    NoOption { source: String, word: String },
 }
 
 impl fmt::Display for OptionsError {
@@ -30,6 +32,11 @@ impl fmt::Display for OptionsError {
             Self::Misplaced { source, option } => {
                 write!(f, "{source}: Java does not expand {option} here. Move it to JVMFLAGS")
             }
+            Self::NoOption { source, word } => write!(
+                f,
+                "{source}: {word} is not an option. Correct its quotes, spaces or dashes, or remove \
+                 it. Put a value with spaces into an @argfile"
+            ),
         }
     }
 }
@@ -72,7 +79,10 @@ pub(crate) fn of_jvm(
     for argument in arguments {
         collector.launcher_option("the command line", argument.clone());
     }
-    collector.finish(variable)
+    // This JVM has accepted its options.
+    let (line, mut errors) = collector.finish(variable);
+    errors.retain(|error| !matches!(error, OptionsError::NoOption { .. }));
+    (line, errors)
 }
 
 /// A line of an `@argfile` that yields exactly this option.
@@ -87,13 +97,15 @@ struct Collector<'a> {
     read: Read<'a>,
     /// False after `--disable-@files`.
     argfiles: bool,
+    /// The last word is an option whose value follows.
+    expects_value: bool,
 }
 
 impl<'a> Collector<'a> {
     /// Takes the variables that precede the command line.
     fn start(variable: &dyn Fn(&str) -> String, read: Read<'a>) -> Self {
-        let mut collector =
-            Self { line: CommandLine::default(), errors: Vec::new(), read, argfiles: true };
+        let (line, errors) = Default::default();
+        let mut collector = Self { line, errors, read, argfiles: true, expects_value: false };
         for token in collector.split("JAVA_TOOL_OPTIONS", &variable("JAVA_TOOL_OPTIONS")) {
             collector.vm_option("JAVA_TOOL_OPTIONS", token);
         }
@@ -139,8 +151,29 @@ impl<'a> Collector<'a> {
     fn final_option(&mut self, source: &str, token: String) {
         if token.starts_with('@') || token.starts_with(OPTIONS_FILE) {
             self.errors.push(OptionsError::Misplaced { source: source.to_owned(), option: token });
-        } else if !self.line.take(&token) {
+            return;
+        }
+        let is_valid = match mem::replace(&mut self.expects_value, jvm_syntax::takes_value(&token))
+        {
+            true => !token.starts_with('-'),
+            false => jvm_syntax::is_option(&token),
+        };
+        if !is_valid {
+            let word = self.describe(&token);
+            self.errors.push(OptionsError::NoOption { source: source.to_owned(), word });
+        }
+        if !self.line.take(&token) {
             self.line.jvm_options.push(token);
+        }
+    }
+
+    /// Names a word without showing a value: it may be a password, or the rest of one.
+    fn describe(&self, word: &str) -> String {
+        match (word.split_once('='), self.line.defines.last()) {
+            (Some((name, _)), _) => format!("'{}=...'", name.escape_default()),
+            _ if word.contains("-X") || word.len() == 1 => format!("'{}'", word.escape_default()),
+            (None, Some((name, _))) => format!("a word after -D{name}"),
+            (None, None) => format!("'{}'", word.escape_default()),
         }
     }
 

@@ -188,14 +188,14 @@ impl Jvm {
         found
     }
 
-    /// Warnings about the JVM's revocation settings. ZooKeeper 3.10 takes its defaults from them,
+    /// Refusals because of the JVM's revocation settings. ZooKeeper 3.10 takes its defaults from them,
     /// but 3.9 does not, and applying them would reject every certificate that names no CRL.
     pub(super) fn unchecked_revocation(&self, config: &Config) -> Vec<String> {
         const CHECK: &str = "com.sun.net.ssl.checkRevocation";
         const OCSP: &str = "ocsp.enable";
         let wants_check = self.system.get(CHECK).is_some_and(|value| is_true(value));
         let wants_ocsp = self.security.get(OCSP).is_some_and(|value| is_true(value));
-        let mut warnings = Vec::new();
+        let mut refusals = Vec::new();
         for (family, is_in_use) in [
             (TlsFamily::Clients, has_client_tls(config) || config.may_add_tls_port()),
             (TlsFamily::Servers, has_quorum_tls(config)),
@@ -209,14 +209,14 @@ impl Jvm {
                 (wants_ocsp && flag("ocsp").is_none(), OCSP, "ocsp"),
             ] {
                 if is_in_use && is_lacking {
-                    warnings.push(format!(
-                        "Revoked certificates may be accepted: ZooKeeper 3.10 applies {name}, but \
+                    refusals.push(format!(
+                        "Revoked certificates would be accepted: ZooKeeper 3.10 applies {name}, but \
                          this server does not. Set {prefix}{key}=true, or false to go without"
                     ));
                 }
             }
         }
-        warnings
+        refusals
     }
 
     /// Settings that look like protection but give none, on ZooKeeper 3.9.5 or here.

@@ -162,15 +162,14 @@ fn settings_without_effect_are_warnings() {
 }
 
 #[test]
-fn the_jvms_revocation_settings_are_reported_for_each_port_that_lacks_ours() {
+fn the_jvms_revocation_settings_are_refused_for_each_port_that_lacks_ours() {
     let check = "-Dcom.sun.net.ssl.checkRevocation=true";
     let both = format!("{TLS}{QUORUM_TLS}");
-    assert_warns(load(&format!("{both}ssl.quorum.crl=true"), check, &[]), "Set ssl.crl=true");
-    assert_warns(load(&format!("{both}ssl.crl=true"), check, &[]), "Set ssl.quorum.crl=true");
-    assert_warns(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
+    assert_refused(load(&format!("{both}ssl.quorum.crl=true"), check, &[]), "Set ssl.crl=true");
+    assert_refused(load(&format!("{both}ssl.crl=true"), check, &[]), "Set ssl.quorum.crl=true");
+    assert_refused(load(TLS, SECURITY, &[("/security", "ocsp.enable=true")]), "Set ssl.ocsp=true");
     for line in ["ssl.crl=true", "ssl.crl=false", "ssl.ocsp=true"] {
-        let notes = load(&format!("{TLS}{line}"), check, &[]).unwrap().notes;
-        assert!(!notes.iter().any(|note| note.text.contains("Revoked")), "{line}: {notes:?}");
+        load(&format!("{TLS}{line}"), check, &[]).unwrap();
     }
 }
 
@@ -203,4 +202,85 @@ fn only_the_names_of_ignored_jvm_options_are_logged() {
     let agents = "JVM agents are not loaded. Replace a JMX exporter with Prometheus metrics";
     assert_eq!(notes(flags), [agents, &format!("Ignoring JVM options: {names}")]);
     assert_eq!(notes("secret"), [""; 0]);
+}
+
+#[test]
+fn a_mistyped_security_switch_prevents_startup_and_its_remedy_works() {
+    for (line, remedy) in [
+        ("enforce.auth.enabled=true # note", "enforce.auth.enabled=true"),
+        ("enforce.auth.enabled=\"true\"", "enforce.auth.enabled=true"),
+        ("enforce.auth.enable=true", "enforce.auth.enabled=true"),
+        ("sessionRequireClientSASLAuth=yes", "sessionRequireClientSASLAuth=true"),
+        ("zookeeper.sessionRequireClientSASLAuth=true", "sessionRequireClientSASLAuth=true"),
+        ("audit.enable=${AUDIT}", "audit.enable=true"),
+        ("digest.enabled=1", "digest.enabled=true"),
+        ("admin.forceHttps=ture", "admin.forceHttps=true"),
+        ("admin.needClientAuth=on", "admin.needClientAuth=true"),
+        ("admin.enableServer=False", "admin.enableServer=false"),
+    ] {
+        assert_refused(load(line, "", &[]), &format!("/zoo.cfg:2: {line}: Mistyped security"));
+        assert_refused(load(line, "", &[]), &format!("Put exactly {remedy} on"));
+        load(&format!("{line}\n{remedy}"), "", &[]).unwrap();
+    }
+    assert_refused(load("", "-Denforce.auth.enabled=true", &[]), "Mistyped security");
+    let members = QUORUM_TLS.strip_prefix("sslQuorum=true").unwrap();
+    assert_refused(load(members, "-Dzookeeper.sslQuorum=true", &[]), "exactly sslQuorum=true");
+    for key in ["crl", "ocsp", "hostnameVerification", "clientHostnameVerification"] {
+        for family in [TlsFamily::Clients, TlsFamily::Servers] {
+            let with = |value| load(&format!("{}{key}={value}", family.prefix()), "", &[]).unwrap();
+            let error = with("true # note").tls_settings(family).unwrap_err().to_string();
+            assert!(error.contains("Mistyped security"), "{error}");
+            with("false # note").tls_settings(family).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_switch_that_is_meant_as_off_or_protects_nothing_does_not() {
+    for lines in [
+        "enforce.auth.enabled=false # until May",
+        "enforce.auth.enabled=No",
+        "enforce.auth.enabled=",
+        "enforce.auth.enable=false",
+        "enforce.auth.enable=true\nenforce.auth.enabled=false",
+        "admin.enableServer=yes",
+        "admin.enableServer=false\nadmin.forceHttps=yes",
+        "sslquorum=true",
+        "clientTcpKeepAlive=true # note",
+    ] {
+        load(lines, "", &[]).unwrap();
+    }
+}
+
+#[test]
+fn a_word_that_is_no_jvm_option_is_an_error() {
+    let errors = |flags: &str| {
+        let variable = |name: &str| if name == "JVMFLAGS" { flags.into() } else { String::new() };
+        let (_, errors) = load::options_in(&[], &["JVMFLAGS"], &variable);
+        Vec::from_iter(errors.iter().map(ToString::to_string)).join("\n")
+    };
+    for flags in [
+        "\"-Da=secret -Xmx1g\"",
+        "- Da=secret",
+        "-D a=secret",
+        "-da=b -dzookeeper.a=secret",
+        "--Da=secret",
+        "\u{2013}Da=secret",
+        "-Xmx1g-Da=secret",
+        "-Xmx1g\u{a0}-Da=secret",
+        "-Xint-Da=secret",
+        "-XX:+UseG1GC-Da=secret",
+        "-Da=b-Dzookeeper.a=secret",
+        "-Da='top secret'",
+        "-cp -Da=secret",
+        "# -Da=secret",
+    ] {
+        let errors = errors(flags);
+        assert!(errors.contains("is not an option"), "{flags}");
+        assert!(!errors.contains("secret"), "{errors}");
+    }
+    let valid = "-server -Xmx1g -Xss256K -Xmixed -XX:+UseG1GC -XX:MaxRAMPercentage=75.0 -Da -ea:a... \
+                 -Xlog:gc*:file=/a-D.log:time -verbose:gc --add-opens a/b=ALL-UNNAMED -cp /a:/b \
+                 --add-exports=a/b=c -javaagent:/a.jar=7000:/b.yml -name zookeeper -loggc";
+    assert_eq!(errors(valid), "");
 }

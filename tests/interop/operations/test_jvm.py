@@ -38,6 +38,9 @@ OPTIONS = [
     {"JVMFLAGS": "@file", "FILE": "@inner", "INNER": f"{D}=nested"},
     {"JVMFLAGS": "-XX:VMOptionsFile=file", "FILE": "-XX:VMOptionsFile=inner", "INNER": f"{D}=a"},
     {"JAVA_TOOL_OPTIONS": "@file", "FILE": f"{D}=a"},
+    {"JVMFLAGS": f'"{D}=a -Xmx128m"'},
+    {"JVMFLAGS": f"-Xmx128m{D}=a"},
+    {"JVMFLAGS": f"--add-opens java.base/java.lang=ALL-UNNAMED -server {D}=a"},
 ]
 
 BOB = f"{MODULE} required user_bob"

@@ -258,6 +258,9 @@ def test_jvm_properties_do_not_enable_revocation_checks(lab, kind, ca):
     names = ("com.sun.net.ssl.checkRevocation", "com.sun.security.enableCRLDP", "ocsp.enable")
     port = zk.free_port()
     config = {"secureClientPort": port} | settings(ca)
+    if kind == zk.OURS:
+        # It does not start until the operator has decided.
+        config["ssl.crl"] = "false"
     lab.server(kind, config, [f"-D{name}=true" for name in names]).start()
     assert four_letter_word(port, context(ca))
 
