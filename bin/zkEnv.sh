@@ -346,7 +346,8 @@ lack() { # CFG
   local asked
   if ! asked="$(ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" \
     secureClientPort client.portUnification sslQuorum portUnification \
-    admin.portUnification admin.forceHttps 2> /dev/null)"; then
+    admin.portUnification admin.forceHttps 2> /dev/null)" ||
+    [ "$(ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" dataDir)" = "<user-state>" ]; then
     echo "is older than these scripts"
   elif { grep -qE '^(true|[0-9])' <<< "$asked" ||
     grep -qE '^\s*metricsProvider\.httpsPort[ =:]+[0-9]' "$1"; } &&

@@ -81,7 +81,7 @@ find_pid_file() {
 
 is_default_config() {
   [ "$(grep -vE '^(#|$)' "$ZOOCFG" | tr '\n' ' ')" = \
-    "tickTime=2000 dataDir=/tmp/zookeeper clientPort=2181 admin.serverAddress=127.0.0.1 " ]
+    "tickTime=2000 dataDir=<user-state> clientPort=2181 admin.serverAddress=127.0.0.1 " ]
 }
 
 # Anywhere but in Java's working directory, a relative path would name an empty data directory.
@@ -101,17 +101,29 @@ warn_of_ignored_variables() {
   done
 }
 
+# The files may hold security settings. A migration has saved those that it could not use.
+require_environment_files() {
+  [ -z "$ZOO_WORKING_DIR" ] || return 0
+  local file
+  for file in "$ZOOCFGDIR"/{zookeeper-env.sh,java.env}; do
+    [[ -f "$file" && ! -r "$file" ]] || continue
+    echo "Error: Cannot read $file. Its settings would be lost. Make it readable" >&2
+    exit 1
+  done
+}
+
 # Gets ready for a start: the program, and the directories. With autocreate disabled those of the
 # data must exist.
 prepare() {
   require_config
+  require_environment_files
   if [ -n "$ZOO_ENV_DROPPED" ]; then
     echo "Ignoring variables of java.env, which UID ${ZOO_ENV_WRITER%:*} can change:\
 $ZOO_ENV_DROPPED. Start the server as that user, or make root the file's only writer." >&2
   fi
   if is_default_config; then
-    echo "Warning: this is the unchanged default configuration: a standalone server with its data \
-in /tmp. To replace a Java server, run 'ironkeeper migrate'." >&2
+    echo "Warning: this is the unchanged default configuration: a standalone server. To \
+replace a Java server, run 'ironkeeper migrate'." >&2
   fi
   warn_of_ignored_variables
   build_ironkeeper "$ZOOCFG"
@@ -253,6 +265,7 @@ case "$1" in
     ;;
   check)
     require_config
+    require_environment_files
     require_ironkeeper
     warn_of_ignored_variables
     require_working_directory

@@ -34,8 +34,8 @@ impl fmt::Display for OptionsError {
             }
             Self::NoOption { source, word } => write!(
                 f,
-                "{source}: {word} is not an option. Correct its quotes, spaces or dashes, or remove \
-                 it. Put a value with spaces into an @argfile"
+                "{source}: {word} is not an option. Correct its quotes, spaces or dashes, or \
+                 remove it. Put a value with spaces into an @argfile"
             ),
         }
     }

@@ -188,8 +188,8 @@ impl Jvm {
         found
     }
 
-    /// Refusals because of the JVM's revocation settings. ZooKeeper 3.10 takes its defaults from them,
-    /// but 3.9 does not, and applying them would reject every certificate that names no CRL.
+    /// Refusals because of the JVM's revocation settings. ZooKeeper 3.10 takes its defaults from
+    /// them, but 3.9 does not, and applying them would reject every certificate that names no CRL.
     pub(super) fn unchecked_revocation(&self, config: &Config) -> Vec<String> {
         const CHECK: &str = "com.sun.net.ssl.checkRevocation";
         const OCSP: &str = "ocsp.enable";
@@ -210,8 +210,8 @@ impl Jvm {
             ] {
                 if is_in_use && is_lacking {
                     refusals.push(format!(
-                        "Revoked certificates would be accepted: ZooKeeper 3.10 applies {name}, but \
-                         this server does not. Set {prefix}{key}=true, or false to go without"
+                        "Revoked certificates would be accepted: ZooKeeper 3.10 applies {name}, \
+                         but this server does not. Set {prefix}{key}=true, or false to go without"
                     ));
                 }
             }

@@ -279,8 +279,8 @@ fn a_word_that_is_no_jvm_option_is_an_error() {
         assert!(errors.contains("is not an option"), "{flags}");
         assert!(!errors.contains("secret"), "{errors}");
     }
-    let valid = "-server -Xmx1g -Xss256K -Xmixed -XX:+UseG1GC -XX:MaxRAMPercentage=75.0 -Da -ea:a... \
+    let valid = "-server -Xmx1g -Xss256K -Xmixed -XX:+UseG1GC -XX:MaxRAMPercentage=75.0 -Da \
                  -Xlog:gc*:file=/a-D.log:time -verbose:gc --add-opens a/b=ALL-UNNAMED -cp /a:/b \
-                 --add-exports=a/b=c -javaagent:/a.jar=7000:/b.yml -name zookeeper -loggc";
+                 -ea:a... --add-exports=a/b=c -javaagent:/a.jar=7000:/b.yml -name zookeeper -loggc";
     assert_eq!(errors(valid), "");
 }

@@ -116,6 +116,25 @@ impl Rule for Strict {
     }
 }
 
+/// Whether a value is empty, as a template leaves it, or its first word plainly means `state`.
+pub(super) fn means(value: &str, state: bool) -> bool {
+    let words: &[&str] = match state {
+        true => &["", "true", "yes", "on", "1", "enabled"],
+        false => &["", "false", "no", "off", "0", "disabled"],
+    };
+    let first = value.trim().split(|c: char| c.is_whitespace() || "#;,".contains(c)).next();
+    let first = first.unwrap_or_default().trim_matches(['"', '\'']);
+    words.iter().any(|word| word.eq_ignore_ascii_case(first))
+}
+
+/// Why a security switch with a mistake is refused. `line` is the form that gives the protection.
+pub(super) fn mistyped_switch(line: &str) -> String {
+    format!(
+        "Mistyped security setting: as written, it gives no protection. Put exactly {line} on a \
+         line of zoo.cfg, or remove the setting"
+    )
+}
+
 /// A whole number in a range.
 pub struct Whole<T>(pub RangeInclusive<T>);
 

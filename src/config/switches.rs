@@ -2,7 +2,7 @@
 //! of a mistake in their value or name. Java starts with those. Pure.
 
 use super::advice::{PREFIX, is_slip};
-use super::rule::Place;
+use super::rule::{Place, means, mistyped_switch};
 use super::table::{self, Config, Setting};
 
 /// A boolean setting that protects.
@@ -32,25 +32,6 @@ const SWITCHES: [Switch; 11] = [
     switch("quorum.auth.serverRequireSasl", |config| config.distributed),
 ];
 
-/// Whether a value is empty, as a template leaves it, or its first word plainly means `state`.
-pub(super) fn means(value: &str, state: bool) -> bool {
-    let words: &[&str] = match state {
-        true => &["", "true", "yes", "on", "1", "enabled"],
-        false => &["", "false", "no", "off", "0", "disabled"],
-    };
-    let first = value.trim().split(|c: char| c.is_whitespace() || "#;,".contains(c)).next();
-    let first = first.unwrap_or_default().trim_matches(['"', '\'']);
-    words.iter().any(|word| word.eq_ignore_ascii_case(first))
-}
-
-/// Why a switch with a mistake is refused. `line` is the form that gives the protection.
-pub(super) fn refusal(line: &str) -> String {
-    format!(
-        "Mistyped security setting: as written, it gives no protection. Put exactly {line} on a \
-         line of zoo.cfg, or remove the setting"
-    )
-}
-
 /// The full name of each mistyped system property, and the reason to refuse it.
 pub(super) fn mistyped(config: &Config, file_has: impl Fn(&str) -> bool) -> Vec<(&str, String)> {
     let mut found = Vec::new();
@@ -68,7 +49,7 @@ pub(super) fn mistyped(config: &Config, file_has: impl Fn(&str) -> bool) -> Vec<
                 false => is_slip(written.trim_start_matches(PREFIX), name),
             };
             if counts && !means(value, !protects) {
-                found.push((written.as_str(), refusal(&format!("{name}={protects}"))));
+                found.push((written.as_str(), mistyped_switch(&format!("{name}={protects}"))));
             }
         }
     }

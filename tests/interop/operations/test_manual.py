@@ -303,8 +303,9 @@ def assert_a_new_member_is_secured(machines, network, lab):
     )
     new.run("chown zookeeper /opt/zookeeper/conf/server.pem")
     # The trial server of the README has left it.
-    assert "This host has data in /tmp/zookeeper" in new.run(f"{join} || [ $? = 3 ]")
-    new.run(f"rm -r /tmp/zookeeper; {join}")
+    trial = "/root/.local/state/ironkeeper"
+    assert f"This host has data in {trial}" in new.run(f"{join} || [ $? = 3 ]")
+    new.run(f"rm -r {trial}; {join}")
     assert_ports_are_closed(list(zip(machines.values(), network.servers[:4])), lab)
     assert "It has exited" in new.run_in_session("ironkeeper member remove 4")
     new.run("systemctl disable --now zookeeper")
