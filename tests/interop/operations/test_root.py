@@ -70,6 +70,13 @@ def test_new_files_belong_to_the_owner(server):
     run("txnlog", "-c", "-z", "1", server.version_2 / "log.1")
     run("recover", server.config_file())
     os.chown(server.version_2, 0, 0)
+    # Root gives away only a directory that everyone can read.
+    server.version_2.chmod(0o750)
+    assert "with chown" in restore(server, code=1).stderr
+    os.chown(server.version_2, USER, USER)
+    restore(server)
+    os.chown(server.version_2, 0, 0)
+    server.version_2.chmod(0o755)
     restore(server)
     assert owners(server.data) == {USER}
     removed = run("set-aside", "remove", server.config_file()).stdout
