@@ -130,6 +130,7 @@ mod tests {
     use super::*;
     use crate::config::QuorumConfig;
     use crate::quorum::leader::{Configs, LeaderSettings, Stage, StateSummary, SyncLimits};
+    use crate::quorum::learners::Forwarding;
     use crate::quorum::verifier::QuorumVerifier;
     use crate::wire::epoch_start;
     use crate::wire::quorum::packet;
@@ -196,7 +197,7 @@ mod tests {
                 learner.stage = Stage::Active;
                 learner.undoes = is_ours;
             }
-            core.forwarding = crate::quorum::learners::Forwarding::of(&core.learners);
+            core.forwarding = Forwarding::of(&core.learners);
             let zxid = epoch_start(1) + 1;
             let mut out = Vec::new();
             core.propose(zxid, Arc::from(&b"txn"[..]), &mut out);
@@ -227,6 +228,7 @@ mod tests {
                 let learner = core.learners.get_mut(&link).unwrap();
                 (learner.sid, learner.stage) = (link as i64, Stage::Active);
             }
+            core.forwarding = Forwarding::of(&core.learners);
             let first = epoch_start(1) + 1;
             let commits = |core: &mut LeaderCore, zxid, now| {
                 let mut out = Vec::new();
