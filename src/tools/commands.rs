@@ -120,7 +120,7 @@ const CONFIG_REFERENCE: Subcommand = Subcommand {
     description: "Prints the reference of all settings as Markdown.",
     grammar: Grammar::Jvm,
     run: |arguments| {
-        arguments.warn_of_operands_after(0);
+        arguments.exactly([])?;
         out_part!("{}", config::reference());
         Ok(ExitCode::SUCCESS)
     },
@@ -137,7 +137,7 @@ whether this build supports TLS.",
     grammar: Grammar::Jvm,
     options: &[JSON],
     run: |arguments| {
-        arguments.warn_of_operands_after(0);
+        arguments.exactly([])?;
         if arguments.has(JSON.long) {
             let fields = [
                 ("zookeeper", Json::from(ZOOKEEPER_RELEASE)),

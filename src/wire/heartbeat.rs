@@ -1,7 +1,7 @@
 //! The packets that IronKeeper servers add to the quorum protocol for fast failover.
 //!
 //! A master (a leader or an observer master) offers heartbeats in the data of a PING, which Java
-//! and earlier releases ignore. It sends the other packets only after the learner has answered.
+//! ignores. It sends the other packets only after the learner has answered.
 
 use super::data_report::{attach, take};
 use super::election::Notification;
@@ -10,7 +10,6 @@ use super::quorum::{QuorumPacket, packet};
 
 const IN_VOTE: &str = "\n#heartbeat ";
 const REPLY_IN_VOTE: &str = "\n#reply ";
-/// Earlier versions offer 32 bytes, and ignore anything shorter.
 const OFFER_LEN: usize = 24;
 /// A reply stays below 1,024 bytes, which every `jute.maxbuffer` allows between servers.
 const MAX_ALERT_LEN: usize = 500;
@@ -69,7 +68,7 @@ impl Heartbeat {
 }
 
 impl HeartbeatReply {
-    /// The learner's health alert follows the times. Releases up to 0.4.0 ignore it.
+    /// The learner's health alert follows the times.
     pub fn to_packet(self, alert: Option<&str>) -> QuorumPacket {
         let mut bytes = self.to_bytes();
         bytes.extend(alert.unwrap_or_default().bytes().take(MAX_ALERT_LEN));

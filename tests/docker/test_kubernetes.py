@@ -419,9 +419,7 @@ def released_chart(tmp_path, version):
     docker("image", "rm", "--force", f"{IMAGE}:released")
 
 
-@pytest.mark.parametrize(
-    "version", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", releases.RELEASES[-1].version]
-)
+@pytest.mark.parametrize("version", [releases.RELEASES[-1].version])
 def test_upgrade_from_the_release_and_back_under_load(released_chart, release, version):
     def runs_the_release():
         release.wait_voters(3)

@@ -11,10 +11,6 @@ candidate=$copy.new
 # Prints why a member with this hostname could not use the candidate, and then fails.
 check_candidate() {
   local report objections='Peers would reject|This server does not trust'
-  # The image may be older than the chart. Up to 0.8.0, `check` accepts any self-signed certificate.
-  if [[ $(ironkeeper version) == *'IronKeeper 0.'[0-8].* ]]; then
-    cmp -s {"$candidate","$copy"}/ca.crt || return
-  fi
   echo 1 > "$candidate/myid"
   cat > "$candidate/zoo.cfg" << END
 dataDir=$candidate

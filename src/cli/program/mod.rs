@@ -224,13 +224,6 @@ impl Arguments {
         address.map_or(Ok(()), |name| Err(UsageError::UnknownOption(name.to_owned())))
     }
 
-    /// For a command whose earlier releases accepted operands that have no meaning.
-    pub fn warn_of_operands_after(&self, count: usize) {
-        for operand in self.operands.iter().skip(count) {
-            err!("ironkeeper: ignoring unexpected argument '{operand}'");
-        }
-    }
-
     /// The JVM options followed by `operands`, as `config::load` expects them.
     pub fn jvm_options_and(&self, operands: &[String]) -> Vec<String> {
         [&self.unknown, operands].concat()

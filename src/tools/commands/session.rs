@@ -165,8 +165,8 @@ fn try_close(remote: &Remote, id: i64, is_dry_run: bool) -> Result<Option<Sessio
         Ok(true) if !is_dry_run => Ok(session.or(Some(Session { id, ..Session::default() }))),
         Ok(existed) => Ok(session.filter(|_| existed)),
         Err(error) if error.kind == Kind::Unsupported => Err(Error::refused(format!(
-            "Cannot close session {id:#x}: the server at {} is Java or an earlier release. Use the \
-             JMX operation terminateSession, or make an upgraded server the leader",
+            "Cannot close session {id:#x}: the server at {} is Java. Use the JMX operation \
+             terminateSession, or make a server that runs IronKeeper the leader",
             admin.url
         ))),
         Err(error) => Err(error),

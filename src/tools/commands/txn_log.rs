@@ -68,11 +68,12 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     if arguments.operands.is_empty() {
         return Err(UsageError::Missing("FILE"));
     }
+    if options.zxid.is_some() {
+        // Only one log can hold the zxid of a truncation.
+        arguments.exactly(["FILE"])?;
+    }
     let mut code = ExitCode::SUCCESS;
-    // Only one log can hold the zxid of a truncation.
-    let count = if options.zxid.is_some() { 1 } else { arguments.operands.len() };
-    arguments.warn_of_operands_after(count);
-    for file in &arguments.operands[..count] {
+    for file in &arguments.operands {
         if let Err(error) = process(&options, Path::new(file)) {
             err!("Failed to process transaction log {file}: {error}");
             code = ExitCode::FAILURE;

@@ -19,7 +19,7 @@ pub enum Kind {
     Usage,
     /// A precondition does not hold. Nothing has changed.
     Refused,
-    /// The server lacks the AdminServer command: it is Java, or an earlier release.
+    /// The server lacks the AdminServer command: it is Java.
     Unsupported,
     NotAuthorized,
     /// No connection, no response, or no quorum.

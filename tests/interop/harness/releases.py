@@ -46,6 +46,12 @@ EARLIER_VERSION = os.environ.get("IRONKEEPER_TEST_RELEASE", RELEASES[-1].version
 EARLIER = COMMITS[EARLIER_VERSION]
 
 
+def since(version: str) -> list[str]:
+    """That version and all later ones."""
+    versions = list(COMMITS)
+    return versions[versions.index(version) :]
+
+
 def extract(commit: str, directory: Path, *paths: str) -> None:
     """Writes the sources of a release, or some of them. Without the commit, skips the test even in
     strict mode: a shallow clone or a source archive is a valid checkout."""

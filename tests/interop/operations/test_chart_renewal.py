@@ -32,8 +32,7 @@ def contents(directory):
 
 def renew(secret, copy):
     """Returns the script's first message."""
-    if not (program := copy.parent / "ironkeeper").exists():
-        program.symlink_to(zk.binary())
+    (copy.parent / "ironkeeper").symlink_to(zk.binary())
     command = zk.with_death_signal(["bash", SCRIPT, secret, copy, "localhost"])
     env = {"PATH": f"{copy.parent}:{os.environ['PATH']}"}
     output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
@@ -68,14 +67,6 @@ def with_renewed_ca(authority):
     secret, key = issue(authority, "secret"), ("-key", authority / "ca.key")
     run("openssl", "x509", "-in", authority.pem, *key, "-days", 90, "-out", secret / "ca.crt")
     return secret
-
-
-def test_an_image_whose_check_accepts_self_signed_certificates_needs_the_same_ca(authority):
-    program = authority / "ironkeeper"
-    version = "[ $1 != version ] || exec echo 'IronKeeper 0.8.0, with TLS'"
-    program.write_text(f'#!/bin/sh\n{version}\nexec {zk.binary()} "$@"\n')
-    program.chmod(0o755)
-    assert_rejected(authority, with_renewed_ca(authority), "ca.crt has changed")
 
 
 def test_a_ca_may_be_renewed_with_the_same_key(authority):

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from harness import releases, zk
+from harness import zk
 from harness.operator_commands import FAILED, REFUSED, UNHEALTHY, UNREACHABLE, Cluster, run
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -122,18 +122,6 @@ def test_an_election_within_one_log_needs_no_digest(lab):
     cluster.ensemble.wait_serving()
     cluster.run("put", "/b")
     assert paths(history(*SINCE, "--from", cluster[1].data)) == ["/a", "/b"]
-
-
-@pytest.mark.long
-def test_a_member_of_release_0_3_0_contributes_its_last_range(lab):
-    cluster = Cluster(lab, flags=ALWAYS_SNAP)
-    for server in cluster.servers:
-        server.program = releases.binary(releases.COMMITS["0.3.0"])
-    cluster.start().run("put", "/a")
-    write_without(cluster, cluster[1], "/b")
-    cluster.run("put", "/c")
-    assert paths(history(*SINCE, *cluster.options())) == ["/a", "/b", "/c"]
-    assert paths(history(*SINCE, *alone(cluster, cluster[1]), code=UNHEALTHY)) == ["/c"]
 
 
 def test_purged_and_corrupt_logs(lab):

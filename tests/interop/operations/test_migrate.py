@@ -2,6 +2,7 @@
 and after it, or Java is still serving."""
 
 import contextlib
+import itertools
 import random
 import re
 import shutil
@@ -765,34 +766,39 @@ def test_a_migration_by_0_4_0(new_host, lab, is_completed):
 
 @pytest.mark.long
 @alone
-@pytest.mark.parametrize("migrated_by", ["old", "both", "new"])
 @pytest.mark.parametrize(
-    "version", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", releases.RELEASES[-1].version]
+    ("version", "migrated_by"),
+    [
+        *itertools.product(releases.since("0.4.0"), ["old", "both"]),
+        (releases.RELEASES[-1].version, "new"),
+    ],
 )
-def test_a_migrated_host_changes_to_an_earlier_release_and_back(
-    new_host, lab, version, migrated_by
-):
-    def assert_serves_after_install(program, writes):
+def test_a_migrated_host_changes_its_release(new_host, lab, version, migrated_by):
+    """Only the last release must also work after this one."""
+
+    def assert_serves_after_install(program):
         run(f"{program} install /opt/ironkeeper")
         host.start()
         run(f"cmp {program} /proc/{host.wait('ironkeeper')}/exe")
         assert answers_ruok(host)
-        assert write_and_count(host) == writes
+        assert write_and_count(host) == next(writes)
 
+    writes = itertools.count(2)
     shutil.copy(releases.binary(releases.COMMITS[version]), lab.directory / "shared/old")
     old, new = "/mnt/old", "/root/unpacked/ironkeeper"
     host = serving_through_a_wrapper(new_host)
     run = host.machine.run
     original = run(f"cat {START}")
     run(f"{new if migrated_by == 'new' else old} migrate --allow-downtime")
-    assert_serves_after_install(new, 2)
+    assert_serves_after_install(new)
     if migrated_by == "both":
         host.migrate()
-    assert_serves_after_install(old, 3)
-    assert_serves_after_install(new, 4)
+    if releases.COMMITS[version] == releases.LAST:
+        assert_serves_after_install(old)
+        assert_serves_after_install(new)
     host.roll_back()
     host.wait("java")
-    assert write_and_count(host) == 5
+    assert write_and_count(host) == next(writes)
     assert run(f"cat {START}") == original
 
 

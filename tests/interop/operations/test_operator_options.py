@@ -96,6 +96,12 @@ def test_a_password_file_as_editors_save_it(plain, tmp_path, form):
     run(*PROBE, *replaced(plain.options(), "--password-file", tmp_path / "password"))
 
 
+def test_a_trailing_space_makes_another_password(plain, tmp_path):
+    (tmp_path / "password").write_text(f"{PASSPHRASE} \n")
+    options = replaced(plain.options(), "--password-file", tmp_path / "password")
+    run(*PROBE, *options, code=NOT_AUTHORIZED)
+
+
 def test_the_prompt_does_not_echo(plain):
     terminal, device = pty.openpty()
     command = [zk.binary(), *PROBE, *replaced(plain.options(), "--password-file", None)]

@@ -250,16 +250,9 @@ def released_package(lab, commit):
 @pytest.mark.parametrize("size", [1], indirect=True)
 @pytest.mark.parametrize("state", ["enabled active", "disabled inactive"])
 @pytest.mark.parametrize(
+    # A host that got its first package before 0.4.0 has no sandbox, and an upgrade adds none.
     ("commit", "hardened"),
-    [
-        (releases.COMMITS["0.1.0"], False),
-        (releases.COMMITS["0.3.0"], False),
-        (releases.COMMITS["0.4.0"], True),
-        (releases.COMMITS["0.5.0"], True),
-        (releases.COMMITS["0.6.0"], True),
-        (releases.COMMITS["0.7.0"], True),
-        (releases.LAST, True),
-    ],
+    [(releases.COMMITS["0.3.0"], False), (releases.LAST, True)],
 )
 def test_upgrade_from_the_release(released_package, lab, machine, state, hardened):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
@@ -278,16 +271,7 @@ def test_upgrade_from_the_release(released_package, lab, machine, state, hardene
 
 @pytest.mark.long
 @pytest.mark.parametrize("size", [1], indirect=True)
-@pytest.mark.parametrize(
-    "commit",
-    [
-        releases.COMMITS["0.4.0"],
-        releases.COMMITS["0.5.0"],
-        releases.COMMITS["0.6.0"],
-        releases.COMMITS["0.7.0"],
-        releases.LAST,
-    ],
-)
+@pytest.mark.parametrize("commit", [releases.LAST])
 def test_upgrade_from_the_release_and_back(released_package, lab, machine, commit):
     shutil.copy(released_package, lab.directory / "shared/released.deb")
     old = ("dpkg --install /mnt/released.deb\n", releases.binary(commit))

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from kazoo.client import KazooClient
 
-from harness import backups, corruption, histories, releases, zk
+from harness import backups, corruption, histories, zk
 from harness.certificates import CertificateAuthority
 from harness.corruption import assert_all_serve, current_log, new_ensemble, wait_logged
 from harness.histories import SameLeader, assert_no_alarm, kill, launch, start, write
@@ -383,25 +383,22 @@ def test_a_rehearsal_is_no_foreign_server(lab, tls):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1800)  # It may have to build the release.
-@pytest.mark.parametrize("earlier", ("java", "0.3.0"))
-def test_a_second_migration_after_the_other_disks_were_replaced(lab, earlier):
+def test_a_second_migration_after_the_other_disks_were_replaced(lab):
     ensemble, paths, old = serving(lab)
 
-    def restart(server, program, wipe=False):
+    def restart(server, kind, wipe=False):
         server.stop()
         if wipe:
             histories.wipe_disk(server)
-        server.program = releases.binary(releases.COMMITS[program]) if program == "0.3.0" else None
-        server.become(zk.JAVA if program == "java" else zk.OURS).start()
+        server.become(kind).start()
         ensemble.wait_serving()
         paths.extend(write(ensemble, f"step-{len(paths)}"))
 
     for wipe in (False, True):
         for server in ensemble:
-            restart(server, earlier, wipe and server is not ensemble[3])
+            restart(server, zk.JAVA, wipe and server is not ensemble[3])
         for server in ensemble:
-            restart(server, "current")
+            restart(server, zk.OURS)
         assert_all_serve(ensemble, paths)
         assert common_id(ensemble) == old or wipe
 

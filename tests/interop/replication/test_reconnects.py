@@ -1,13 +1,12 @@
 """Clients that reconnect while their writes wait for the disks, and restart their xids."""
 
 import itertools
-import threading
 import uuid
 
 import pytest
 
 import wire
-from harness import releases, tree, zk
+from harness import tree, zk
 from harness.disks import add_disks
 from harness.ensembles import is_logged
 from harness.failover import LONG_SYNC_LIMIT, next_frame
@@ -120,23 +119,3 @@ def test_a_late_request_of_an_earlier_connection_answers_nothing(lab):
         target.disk.resume()
         reply = new.read()
         assert reply is None or reply[12:16] == i32(BAD_VERSION), late
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("released", [(4,), (2, 3), (1,)], ids=["leader", "masters", "observer"])
-def test_replies_in_an_ensemble_with_release_0_3_0(lab, released):
-    ensemble = prepare(lab, "fast", {"observerMasterPort": zk.free_port()})
-    for number in released:
-        ensemble[number].program = releases.binary(releases.COMMITS["0.3.0"])
-    ensemble.start_led_by_last()
-    _, *followers, leader = ensemble
-    for source, target in itertools.permutations(ensemble, 2):
-        old = connect(source, tree.WHOLE_TEST)
-        for server in followers:
-            server.disk.hang()
-        propose(old, leader)
-        # That release accepts the connection only once the disks respond.
-        repair = threading.Timer(0.5, lambda: [server.disk.resume() for server in followers])
-        repair.start()
-        assert move(old, target).call(wire.SET_DATA, WRONG_VERSION) == BAD_VERSION
-        repair.join()

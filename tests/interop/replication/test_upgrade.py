@@ -1,4 +1,4 @@
-"""Rolling upgrade from earlier releases, and rollback, under load."""
+"""Rolling upgrade from the last release and rollback, and the files of all earlier ones."""
 
 import json
 import subprocess
@@ -17,6 +17,7 @@ def release(only_ours, request):
 
 @pytest.mark.long(keep=[f"{releases.LAST}-leader-last"])
 @pytest.mark.parametrize("leader_first", [False, True], ids=["leader-last", "leader-first"])
+@pytest.mark.parametrize("release", [releases.LAST], indirect=True)
 def test_upgrade_and_rollback_under_load(lab, release, leader_first):
     """The leader is killed at every stage, so that each mix of versions holds an election."""
     ensemble = lab.ensemble([zk.OURS] * 3, CONFIG, tree.FLAGS)
@@ -42,52 +43,39 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
 
 @pytest.mark.long(keep=[releases.LAST])
 @pytest.mark.parametrize(
-    "release",
-    [
-        *(releases.COMMITS[version] for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")),
-        releases.LAST,
-    ],
-    indirect=True,
+    "release", [releases.COMMITS[it] for it in releases.since("0.3.0")], indirect=True
 )
-def test_two_releases_continue_and_restore_one_backup(lab, release):
+def test_the_backup_of_a_release_is_continued_and_restored(lab, release):
     def command(program, *arguments):
         return json.loads(subprocess.check_output([program, *map(str, arguments), "--json"]))
 
-    old, new = release, zk.binary()
     cluster, backup = Cluster(lab), lab.directory / "backup"
-    for server in cluster.servers:
-        server.program = old
-    cluster.start()
-    for number, program in enumerate([old, new, old, new]):
+    for number, program in enumerate([release, zk.binary()]):
         for server in cluster.servers:
-            server.stop()
             server.program = program
-            server.start()
-        for server in cluster.servers:
-            server.wait_serving()
-        with backups.superuser(cluster) as client:
+        with backups.superuser(cluster.start()) as client:
             backups.fill(client, f"/round{number}", 20)
             expected = backups.contents(client)
         assert command(program, "backup", backup, *cluster.options())["gap"] is None
+        for server in cluster.servers:
+            server.stop()
 
         target = backups.standalone(lab)
-        target[1].program = new if program == old else old
-        command(target[1].program, "restore", backup, "--config", target[1].config_file())
+        command(zk.binary(), "restore", backup, "--config", target[1].config_file())
         with backups.superuser(target.start()) as client:
             assert backups.contents(client) == expected
 
 
 @pytest.mark.long(keep=[releases.LAST])
-def test_two_releases_read_each_others_snappy_snapshots(lab, release):
+def test_the_snappy_snapshots_of_a_release_are_read(lab, release):
     """Releases before 0.5.0 write no trailer."""
     flags = [*tree.FLAGS, "-Dzookeeper.snapshot.compression.method=snappy"]
-    for writer, reader in [(release, None), (None, release)]:
-        server = lab.server(zk.OURS, tree.CONFIG | {"snapCount": 100}, flags)
-        server.program = writer
-        put_many(tree.client(server.start()), [f"/n{n}" for n in range(200)])
-        expected = tree.dump(server)
-        zk.wait_for("a snapshot", lambda s=server: len(list(s.version_2.glob("*.snappy"))) > 1)
-        server.stop()
-        server.program = reader
-        # Every snapshot is the writer's, and the server does not start without one.
-        assert tree.dump(server.start()) == expected
+    server = lab.server(zk.OURS, tree.CONFIG | {"snapCount": 100}, flags)
+    server.program = release
+    put_many(tree.client(server.start()), [f"/n{n}" for n in range(200)])
+    expected = tree.dump(server)
+    zk.wait_for("a snapshot", lambda: len(list(server.version_2.glob("*.snappy"))) > 1)
+    server.stop()
+    server.program = None
+    # Every snapshot is the release's, and the server does not start without one.
+    assert tree.dump(server.start()) == expected

@@ -10,7 +10,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import wire
-from harness import corruption, disks, log_files, releases, tree, zk
+from harness import corruption, disks, log_files, tree, zk
 from harness.corruption import assert_all_serve, recover
 from harness.prerequisites import unavailable
 from harness.sessions import sees
@@ -193,17 +193,15 @@ def test_a_chopped_log_names_the_snapshot_that_keeps_the_writes(lab):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1800)  # It may have to build the release.
-def test_release_0_4_0_starts_after_a_clean_stop_and_its_log_is_needed(lab):
+def test_a_log_that_java_wrote_after_a_clean_stop_is_needed(lab):
     server = with_log_dir(lab.server(zk.OURS))
-    put(server.start(), "/current")
+    put(server.start(), "/own")
     server.stop()
-    server.program = releases.binary(releases.COMMITS["0.4.0"])
-    put(server.start(), "/earlier")
+    put(server.become(zk.JAVA).start(), "/java")
     server.stop()
-    server.program, server.config["dataLogDir"] = None, lab.directory / "unmounted"
+    server.become(zk.OURS).config["dataLogDir"] = lab.directory / "unmounted"
     assert_refused(server, MISSING)
-    assert corruption.paths_on(with_log_dir(server).start()) == {"/current", "/earlier"}
+    assert corruption.paths_on(with_log_dir(server).start()) == {"/own", "/java"}
 
 
 def test_a_deleted_log_in_the_own_directory_is_refused(lab):

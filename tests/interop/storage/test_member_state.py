@@ -236,23 +236,22 @@ def test_a_reset_configuration_does_not_bring_back_the_old_quorum(lab, convert):
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)  # It may have to build the release.
-def test_the_membership_survives_an_upgrade_and_a_rollback(lab):
-    released = releases.binary(releases.COMMITS["0.2.0"])
-    ensemble, paths = grown_to_five(lab, released)
+def test_the_membership_survives_an_upgrade_of_data_without_a_history(lab):
+    ensemble, paths = grown_to_five(lab, releases.binary(releases.COMMITS["0.2.0"]))
     pair, quorum = ensemble.servers[:2], ensemble.servers[:3]
-    for step, program in enumerate((None, released, None)):
-        for server in quorum:
-            server.program = program
-            corruption.remove(server.directory.glob("zoo.cfg*"))
-        launch(*pair)
-        corruption.assert_idle_for(pair, 1)
-        launch(ensemble[3])
-        assert_all_serve(quorum, paths)
-        paths += write(quorum, f"step-{step}")
-        assert membership(pair[0]).count("server.") == 5
-        kill(*quorum)
-        has_history = "history=" in (pair[0].version_2 / "memberState").read_text()
-        assert has_history == (program is None)
+    state = pair[0].version_2 / "memberState"
+    assert "history=" not in state.read_text()
+    for server in quorum:
+        server.program = None
+        corruption.remove(server.directory.glob("zoo.cfg*"))
+    launch(*pair)
+    corruption.assert_idle_for(pair, 1)
+    launch(ensemble[3])
+    assert_all_serve(quorum, paths)
+    write(quorum, "upgraded")
+    assert membership(pair[0]).count("server.") == 5
+    kill(*quorum)
+    assert "history=" in state.read_text()
 
 
 @pytest.mark.parametrize("joins", ("the first quorum", "later"))

@@ -237,8 +237,8 @@ impl Backup {
         let response = self.request_when_current()?;
         if response.is_none() {
             warn(
-                "the server is Java or an earlier release, and provides only snapshots. \
-                 For restore points between them, restore from its data directory",
+                "the server is Java, and provides only snapshots. For restore points between \
+                 them, restore from its data directory",
             );
         }
         let Some(newest) = self.newest() else { return Ok(Step::Snapshot(None)) };

@@ -16,8 +16,8 @@ use crate::tools::remote::{Admin, Error, Member, Remote, Result};
 const MISMATCH: &str = "Session secret mismatch";
 const REMEDY: &str = "Clients that reconnect can lose their sessions. Every member's \
     sessionSecretFile must have the first entry of every other";
-const UNSUPPORTED: &str = "runs Java or an earlier release, which ignores sessionSecretFile. \
-    Keep 'java' as the first entry until it is upgraded";
+const UNSUPPORTED: &str = "runs Java, which ignores sessionSecretFile. Keep 'java' as the first \
+    entry until it is migrated";
 
 /// What a running server reports.
 #[derive(Debug, Clone)]

@@ -28,8 +28,8 @@ const ENSEMBLE: &str = "ensemble";
 
 const ONE_MEMBER: &str = "the backup stops while this one member is down. Name all members in \
     --server or --admin";
-const CANNOT_STREAM: &str = "Java servers and IronKeeper up to 0.6.0 cannot stream their \
-    transaction log. Name a newer member, or schedule this command without --follow";
+const CANNOT_STREAM: &str = "Java servers cannot stream their transaction log. Name a member that \
+    runs IronKeeper, or schedule this command without --follow";
 
 /// A member's latest response.
 #[derive(Clone, Copy)]
