@@ -2,17 +2,13 @@
 //! framing of snappy-java's `SnappyOutputStream` (which is not the framing of Google's own tools).
 //! Knows nothing of what it compresses. Java: `SnapStream`.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 
-use byteorder::{BigEndian, ByteOrder, LittleEndian};
-use miniz_oxide::deflate::core::{CompressorOxide, create_comp_flags_from_zip_params};
-use miniz_oxide::deflate::stream::deflate;
-use miniz_oxide::inflate::stream::{InflateState, inflate};
-use miniz_oxide::{DataFormat, MZError, MZFlush, MZStatus};
+use byteorder::{BigEndian, ByteOrder};
+use flate2::bufread::MultiGzDecoder;
+use flate2::write::GzEncoder;
 
 const CHUNK: usize = 64 << 10;
-/// Deflate, no flags, no time, no extra flags, unknown system: as `GZIPOutputStream` writes it.
-const GZIP_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 /// What every gzip stream begins with.
 pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// What every stream of snappy-java begins with.
@@ -29,7 +25,7 @@ const SNAPPY_RATIO: usize = 22;
 const SNAPPY_BLOCK_LIMIT: usize = 512 << 20;
 
 fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+    io::Error::new(ErrorKind::InvalidData, what)
 }
 
 /// Something written that needs a last word.
@@ -37,165 +33,56 @@ pub trait Finish: Write {
     fn finish(&mut self) -> io::Result<()>;
 }
 
-pub struct GzipWriter<W> {
-    inner: W,
-    deflater: Box<CompressorOxide>,
-    crc: crc32fast::Hasher,
-    len: u32,
-    out: Vec<u8>,
+/// Compresses at the level of `GZIPOutputStream`, and with its header.
+pub fn gzip_writer<W: Write>(inner: W) -> impl Finish + use<W> {
+    GzEncoder::new(inner, flate2::Compression::default())
 }
 
-impl<W: Write> GzipWriter<W> {
-    pub fn new(mut inner: W) -> io::Result<Self> {
-        inner.write_all(&GZIP_HEADER)?;
-        // Level 6 and a window of 32 KiB; negative: without zlib's header.
-        let flags = create_comp_flags_from_zip_params(6, -15, 0);
-        let deflater = Box::new(CompressorOxide::new(flags));
-        let (crc, out) = (crc32fast::Hasher::new(), vec![0; CHUNK]);
-        Ok(Self { inner, deflater, crc, len: 0, out })
-    }
-
-    fn deflate(&mut self, mut input: &[u8], flush: MZFlush) -> io::Result<()> {
-        loop {
-            let done = deflate(&mut self.deflater, input, &mut self.out, flush);
-            input = &input[done.bytes_consumed..];
-            self.inner.write_all(&self.out[..done.bytes_written])?;
-            match done.status {
-                Ok(MZStatus::StreamEnd) => return Ok(()),
-                Ok(_) if flush == MZFlush::Finish || !input.is_empty() => {}
-                Ok(_) | Err(MZError::Buf) => return Ok(()),
-                Err(_) => return Err(invalid("deflate failed")),
-            }
-        }
-    }
-}
-
-impl<W: Write> Write for GzipWriter<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.crc.update(bytes);
-        self.len = self.len.wrapping_add(bytes.len() as u32);
-        self.deflate(bytes, MZFlush::None)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
-    }
-}
-
-impl<W: Write> Finish for GzipWriter<W> {
+impl<W: Write> Finish for GzEncoder<W> {
     fn finish(&mut self) -> io::Result<()> {
-        self.deflate(&[], MZFlush::Finish)?;
-        self.inner.write_all(&self.crc.clone().finalize().to_le_bytes())?;
-        self.inner.write_all(&self.len.to_le_bytes())
+        self.try_finish()
     }
 }
 
+/// Reads as `GZIPInputStream` does: every member, up to the first bytes that are no header.
 pub struct GzipReader<R> {
-    inner: R,
-    inflater: Box<InflateState>,
-    crc: crc32fast::Hasher,
-    len: u32,
-    input: Vec<u8>,
-    from: usize,
-    to: usize,
-    done: bool,
+    /// `None` after such bytes.
+    decoder: Option<MultiGzDecoder<BufReader<R>>>,
 }
 
 impl<R: Read> GzipReader<R> {
     pub fn new(inner: R) -> io::Result<Self> {
-        let mut this = Self {
-            inner,
-            inflater: InflateState::new_boxed(DataFormat::Raw),
-            crc: crc32fast::Hasher::new(),
-            len: 0,
-            input: vec![0; CHUNK],
-            from: 0,
-            to: 0,
-            done: false,
-        };
-        this.read_header()?;
-        Ok(this)
-    }
-
-    fn byte(&mut self) -> io::Result<u8> {
-        if self.from == self.to && !self.refill()? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.from += 1;
-        Ok(self.input[self.from - 1])
-    }
-
-    fn refill(&mut self) -> io::Result<bool> {
-        self.from = 0;
-        self.to = self.inner.read(&mut self.input)?;
-        Ok(self.to > 0)
-    }
-
-    fn read_header(&mut self) -> io::Result<()> {
-        let mut head = [0; 10];
-        for b in &mut head {
-            *b = self.byte()?;
-        }
-        if head[..3] != GZIP_HEADER[..3] {
-            return Err(invalid("not in gzip format"));
-        }
-        let flags = head[3];
-        if flags & 4 != 0 {
-            let len = u16::from_le_bytes([self.byte()?, self.byte()?]);
-            for _ in 0..len {
-                self.byte()?;
-            }
-        }
-        // A name, a comment: each ends with a zero.
-        for flag in [8, 16] {
-            while flags & flag != 0 && self.byte()? != 0 {}
-        }
-        if flags & 2 != 0 {
-            self.byte()?;
-            self.byte()?;
-        }
-        Ok(())
-    }
-
-    fn check_trailer(&mut self) -> io::Result<()> {
-        let mut trailer = [0; 8];
-        for b in &mut trailer {
-            *b = self.byte()?;
-        }
-        let crc = LittleEndian::read_u32(&trailer);
-        let len = LittleEndian::read_u32(&trailer[4..]);
-        if crc != self.crc.clone().finalize() || len != self.len {
-            return Err(invalid("gzip checksum mismatch"));
-        }
-        Ok(())
+        let mut decoder = MultiGzDecoder::new(BufReader::with_capacity(CHUNK, inner));
+        // An empty read reports what is wrong with the first header.
+        decoder.read(&mut []).map(drop).map_err(classify)?;
+        Ok(Self { decoder: Some(decoder) })
     }
 }
 
 impl<R: Read> Read for GzipReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while !self.done && !out.is_empty() {
-            let input = &self.input[self.from..self.to];
-            let got = inflate(&mut self.inflater, input, out, MZFlush::None);
-            self.from += got.bytes_consumed;
-            self.crc.update(&out[..got.bytes_written]);
-            self.len = self.len.wrapping_add(got.bytes_written as u32);
-            match got.status {
-                Ok(MZStatus::StreamEnd) => {
-                    self.done = true;
-                    self.check_trailer()?;
-                }
-                Ok(_) | Err(MZError::Buf) => {}
-                Err(_) => return Err(invalid("corrupt deflate stream")),
+        let Some(decoder) = &mut self.decoder else { return Ok(0) };
+        match decoder.read(out).map_err(classify) {
+            Err(error)
+                if decoder.header().is_none()
+                    && matches!(
+                        error.kind(),
+                        ErrorKind::InvalidData | ErrorKind::UnexpectedEof
+                    ) =>
+            {
+                self.decoder = None;
+                Ok(0)
             }
-            if got.bytes_written > 0 {
-                return Ok(got.bytes_written);
-            }
-            if !self.done && self.from == self.to && !self.refill()? {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+            read => read,
         }
-        Ok(0)
+    }
+}
+
+/// flate2 reports corruption as `InvalidInput`, but callers recognize it by `InvalidData`.
+fn classify(error: io::Error) -> io::Error {
+    match error.kind() {
+        ErrorKind::InvalidInput if error.raw_os_error().is_none() => invalid(&error.to_string()),
+        _ => error,
     }
 }
 
@@ -301,7 +188,7 @@ impl<R: Read> SnappyReader<R> {
         let mut packed = Vec::new();
         (&mut self.inner).take(len as u64).read_to_end(&mut packed)?;
         if packed.len() < len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(ErrorKind::UnexpectedEof.into());
         }
         self.crc.update(&packed);
         let unpacked = snap::raw::decompress_len(&packed).map_err(|e| invalid(&e.to_string()))?;
@@ -340,9 +227,10 @@ mod tests {
 
     fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut writer = GzipWriter::new(&mut out).unwrap();
+        let mut writer = gzip_writer(&mut out);
         bytes.chunks(1000).for_each(|c| writer.write_all(c).unwrap());
         writer.finish().unwrap();
+        drop(writer);
         out
     }
 
@@ -382,13 +270,17 @@ mod tests {
         let bytes = sample(5000);
         let (gz, sn) = (gzip(&bytes), snappy(&bytes));
         for cut in 0..gz.len() {
-            assert!(gunzip(&gz[..cut]).is_err(), "gzip cut at {cut}");
+            let kind = gunzip(&gz[..cut]).unwrap_err().kind();
+            assert_eq!(kind, ErrorKind::UnexpectedEof, "gzip cut at {cut}");
         }
         for at in 0..gz.len() {
             let mut bad = gz.clone();
             bad[at] ^= 0x55;
-            // Bytes 3 to 9 of the header may say anything.
-            assert!(gunzip(&bad).is_err() || (3..10).contains(&at), "gzip byte {at}");
+            match gunzip(&bad).map_err(|error| error.kind()) {
+                Err(ErrorKind::InvalidData | ErrorKind::UnexpectedEof) => {}
+                // Bytes 3 to 9 of the header may say anything.
+                read => assert!(read.is_ok() && (3..10).contains(&at), "gzip byte {at}"),
+            }
         }
         for at in 0..sn.len() {
             let mut bad = sn.clone();
@@ -404,27 +296,33 @@ mod tests {
     fn other_gzip_headers_are_understood() {
         let plain = gzip(b"abc");
         let mut fancy = vec![0x1f, 0x8b, 8, 4 | 8 | 16 | 2, 0, 0, 0, 0, 0, 3];
-        fancy.extend(b"\x02\x00xxname\0comment\0\x01\x02");
+        fancy.extend(b"\x02\x00xxname\0comment\0");
+        fancy.extend((crc32fast::hash(&fancy) as u16).to_le_bytes());
         fancy.extend(&plain[10..]);
         assert_eq!(gunzip(&fancy).unwrap(), b"abc");
     }
 
     #[test]
-    fn one_write_may_exceed_the_buffers_even_when_compressed() {
-        let mut random = crate::base::random::Random(1);
-        let bytes: Vec<u8> = (0..2 * CHUNK).map(|_| random.below(256) as u8).collect();
-        let mut packed = Vec::new();
-        let mut writer = GzipWriter::new(&mut packed).unwrap();
-        // The last block, too, then needs several rounds.
-        writer.out.truncate(100);
-        writer.write_all(&bytes).and_then(|()| writer.finish()).unwrap();
-        assert!(gunzip(&packed).unwrap() == bytes);
+    fn every_gzip_member_is_read_and_other_trailing_bytes_are_not() {
+        let both = [gzip(b"one "), gzip(b"two")].concat();
+        for rest in [&b""[..], b"\0", &[0; 100], &GZIP_MAGIC] {
+            assert_eq!(gunzip(&[&both, rest].concat()).unwrap(), b"one two", "{rest:?}");
+        }
+        assert_eq!(gunzip(&both[..both.len() - 1]).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+        let mut corrupt = both;
+        *corrupt.last_mut().unwrap() ^= 1;
+        assert_eq!(gunzip(&corrupt).unwrap_err().kind(), ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn the_gzip_header_is_javas() {
+        assert_eq!(gzip(b"")[..10], [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff]);
     }
 
     #[test]
     fn a_short_or_empty_read_is_not_the_end_of_a_gzip_stream() {
         let (packed, mut out) = (gzip(b"abc"), Vec::new());
-        let (header, rest) = packed.split_at(GZIP_HEADER.len() + 1);
+        let (header, rest) = packed.split_at(11);
         let mut reader = GzipReader::new(header.chain(rest)).unwrap();
         assert_eq!(reader.read(&mut []).unwrap(), 0);
         reader.read_to_end(&mut out).unwrap();

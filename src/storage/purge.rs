@@ -91,14 +91,14 @@ pub fn remove(disk: &dyn Disk, file: &OldFile) -> Result<()> {
 mod tests {
     use super::*;
     use crate::storage::Compression;
-    use crate::storage::compress::{Finish, GzipWriter, SnappyWriter};
+    use crate::storage::compress::{Finish, SnappyWriter, gzip_writer};
     use crate::storage::mem_disk::MemDisk;
 
     fn packed(name: &str) -> Vec<u8> {
         let (bytes, mut out) = (b"01234567890123456789\x00\x00\x00\x01/", Vec::new());
         let mut writer: Box<dyn Finish> = match Compression::of_file(name) {
             Compression::None => return bytes.to_vec(),
-            Compression::Gzip => Box::new(GzipWriter::new(&mut out).unwrap()),
+            Compression::Gzip => Box::new(gzip_writer(&mut out)),
             Compression::Snappy => Box::new(SnappyWriter::new(&mut out).unwrap()),
         };
         writer.write_all(bytes).unwrap();

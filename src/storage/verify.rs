@@ -93,6 +93,6 @@ pub(crate) fn snapshot(disk: &dyn Disk, file: &SnapshotFile, pace: Pace<'_>) -> 
         buffer.copy_within(filled - held..filled, 0);
         pace(read);
     }
-    let seal = [&i64::from(adler.checksum()).to_be_bytes()[..], &TERMINATOR].concat();
+    let seal = [&i64::from(adler.finish()).to_be_bytes()[..], &TERMINATOR].concat();
     if buffer[..held] == seal { Ok(()) } else { Err(Defect::Corrupt) }
 }
