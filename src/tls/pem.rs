@@ -73,7 +73,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
 
 /// Decodes base64 that has exactly the padding it needs, as PEM requires.
 fn decode(text: &str) -> Option<Vec<u8>> {
-    base64::decode(text).filter(|_| text.len().is_multiple_of(4) && !text.ends_with("==="))
+    base64::decode(text).filter(|_| text.len().is_multiple_of(4))
 }
 
 #[cfg(test)]
