@@ -25,4 +25,5 @@ pub(crate) mod random;
 pub(crate) mod request_buffers;
 pub mod sys;
 pub(crate) mod text;
+pub(crate) mod text_file;
 pub(crate) mod whitespace;

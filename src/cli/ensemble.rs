@@ -112,7 +112,7 @@ fn reconfig_request(args: &Args) -> Result<ReconfigRequest, Failure> {
 fn members_of(file: &str) -> Result<String, Failure> {
     let failed = |why: &str| Failure::new(format!("Error processing {file}{why}"));
     let text = fs::read(file).map_err(|e| failed(&unreadable(file, &e)))?;
-    let config = QuorumConfig::parse_members(&properties::latin1(&text), true)
+    let config = QuorumConfig::parse_members(&properties::decode(&text), true)
         .map_err(|e| failed(&e.reason))?;
     config.check_roles(true).map_err(failed)?;
     Ok(config.to_string())

@@ -8,7 +8,7 @@ use std::{fmt, io, mem};
 use super::files::Read;
 use super::jvm_syntax;
 use super::launch::CommandLine;
-use super::properties::without_bom;
+use crate::base::text_file;
 
 const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
 
@@ -183,7 +183,7 @@ impl<'a> Collector<'a> {
             self.errors.push(OptionsError::Unreadable { source, path, error });
             Vec::new()
         });
-        String::from_utf8_lossy(&without_bom(&bytes)).into_owned()
+        text_file::utf8_lossy(&bytes)
     }
 
     /// Splits at whitespace outside single or double quotes. There are no escapes.

@@ -3,10 +3,11 @@
 //!
 //! Pure: text in, entries with their line numbers out. Knows nothing of what a key means.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+
+use crate::base::text_file;
 
 /// One `key=value` of a properties text, escapes resolved, value and key not trimmed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,31 +32,12 @@ impl fmt::Display for Malformed {
     }
 }
 
-/// Java reads a properties file as Latin-1: every byte is one character.
-pub fn latin1(bytes: &[u8]) -> String {
-    bytes.iter().map(|&byte| char::from(byte)).collect()
+/// The text of a properties file, which Java reads as Latin-1.
+pub fn decode(bytes: &[u8]) -> String {
+    text_file::latin1(bytes)
 }
 
-/// Removes the byte order mark that some editors write. After one of UTF-16, converts to UTF-8.
-pub(crate) fn without_bom(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into_bytes().into()
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.into(),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => bytes.into(),
-    }
-}
-
-/// The text of a properties file.
-pub(crate) fn decode(bytes: &[u8]) -> String {
-    latin1(&without_bom(bytes))
-}
-
-/// The reverse of [`latin1`]; what has no place in Latin-1 is escaped.
+/// The reverse of [`decode`]; what has no place in Latin-1 is escaped.
 pub fn to_latin1(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut units = [0; 2];

@@ -3,6 +3,7 @@
 use super::der::{Der, OCTET_STRING, SEQUENCE};
 use super::password;
 use crate::auth::base64;
+use crate::base::text_file::BYTE_ORDER_MARK;
 use crate::base::whitespace::JavaTrim;
 
 /// The DER contents of a block.
@@ -27,7 +28,7 @@ pub fn is_pem(bytes: &[u8]) -> bool {
 /// parameters, are skipped.
 pub fn read(bytes: &[u8], password: &str) -> Result<Vec<Block>, String> {
     // Concatenated files may each begin with a byte order mark, or lack their last newline.
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace('\r', "\n");
+    let text = String::from_utf8_lossy(bytes).replace(BYTE_ORDER_MARK, "").replace('\r', "\n");
     let text = text.replace("----------", "-----\n-----").replace("-----END ", "\n-----END ");
     let (mut lines, mut blocks) = (text.lines().map(str::java_trim), Vec::new());
     while let Some(line) = lines.next() {

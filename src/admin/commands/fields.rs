@@ -9,6 +9,7 @@ use crate::admin::json::Json;
 use crate::admin::monitor::{self, mode};
 use crate::admin::usage::viewer::Viewer;
 use crate::admin::{Value, access, conf, environment, full_version, host, java_text, masking};
+use crate::config::properties::to_latin1;
 use crate::config::{Address, PeerAddress, PeerRole, QuorumConfig, ServerSpec, WILDCARD};
 use crate::net::{ConnInfo, Serving};
 use crate::peer::link_stats::LinkStats;
@@ -131,6 +132,8 @@ pub fn set_trace_mask(context: &AdminContext, request: &Request) -> Fields {
 
 pub fn initial_configuration(context: &AdminContext) -> Fields {
     let text = masking::file(&context.config.config_text);
+    // Java shows the bytes of the file as UTF-8, although it reads the settings as Latin-1.
+    let text = String::from_utf8_lossy(&to_latin1(&text)).into_owned();
     fields([("initial_configuration", text.into())])
 }
 

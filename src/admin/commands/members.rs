@@ -183,7 +183,7 @@ fn removed_in(status: &Status, id: i64) -> Option<i64> {
 fn exit(config: &Config, version: i64) {
     let pointer = format!(".dynamic.{version:x}");
     let is_saved = || {
-        fs::read(&config.config_path).is_ok_and(|text| properties::latin1(&text).contains(&pointer))
+        fs::read(&config.config_path).is_ok_and(|text| properties::decode(&text).contains(&pointer))
     };
     let deadline = sys::monotonic_ms() + SAVE_TIMEOUT_MS;
     while !is_saved() && sys::monotonic_ms() < deadline {

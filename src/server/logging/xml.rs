@@ -1,12 +1,14 @@
-//! Parses the XML of configuration files into a tree. Pure. A document type declaration is skipped,
-//! so no custom or external entity is ever expanded.
+//! Parses the XML of configuration files into a tree. Pure. Entity declarations are refused, so a
+//! small file cannot expand to a large one.
 
 use std::fmt;
 
-use crate::base::whitespace::{JavaTrim, is_space};
-use crate::config::properties::{latin1, without_bom};
+use roxmltree::{Document, Error, Node, ParsingOptions};
 
-/// Bounds the recursion of the parser, and of all code that walks the tree.
+use crate::base::text_file::{self, NotUtf8};
+use crate::base::whitespace::JavaTrim;
+
+/// Bounds the recursion of all code that walks the tree.
 const MAX_DEPTH: usize = 32;
 
 /// An element. Names are looked up without regard to case, as logback does.
@@ -49,183 +51,82 @@ pub(super) struct Malformed {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Problem {
-    Expected(&'static str),
-    Unclosed(String),
-    InvalidEntity,
+    NotUtf8,
+    Syntax(Error),
+    EntityDeclaration,
     TooDeep,
 }
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.problem {
-            Problem::Expected(what) => write!(f, "expected {what}"),
-            Problem::Unclosed(name) => write!(f, "expected </{name}>"),
-            Problem::InvalidEntity => f.write_str("invalid entity; write & as &amp;"),
+            Problem::NotUtf8 => f.write_str("this line is not UTF-8. Save the file as UTF-8"),
+            Problem::Syntax(error) => error.fmt(f),
+            Problem::EntityDeclaration => f.write_str("<!ENTITY> is not supported; use <property>"),
             Problem::TooDeep => write!(f, "more than {MAX_DEPTH} nested elements"),
         }
     }
 }
 
-/// Returns the root element of a document in UTF-8, UTF-16 with a byte order mark, or Latin-1.
+/// Returns the root element of a document.
 pub(super) fn parse(bytes: &[u8]) -> Result<Element, Malformed> {
-    let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let mut parser = Parser { rest: &text, line: 1 };
-    parser.skip_outside_root()?;
-    let root = parser.element(1)?;
-    parser.skip_outside_root()?;
-    match parser.rest {
-        "" => Ok(root),
-        _ => Err(parser.error(Problem::Expected("the end of the file"))),
+    let text = text_file::with_line_feeds(&decode(bytes)?);
+    let line_ends = Vec::from_iter(text.match_indices('\n').map(|(offset, _)| offset));
+    let line_at = |offset: usize| 1 + line_ends.partition_point(|end| *end < offset);
+    if let Some(offset) = text.find("<!ENTITY") {
+        return Err(Malformed { line: line_at(offset), problem: Problem::EntityDeclaration });
     }
+    // logback's manual begins its examples with <!DOCTYPE configuration>.
+    let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
+    let document = Document::parse_with_options(&text, options).map_err(|error| {
+        let line = match error {
+            Error::UnclosedRootNode | Error::UnexpectedEndOfStream => line_at(text.len()),
+            _ => error.pos().row as usize,
+        };
+        Malformed { line, problem: Problem::Syntax(error) }
+    })?;
+    element(document.root_element(), 1, &line_at)
 }
 
-fn decode(bytes: &[u8]) -> String {
-    let bytes = without_bom(bytes);
-    str::from_utf8(&bytes).map_or_else(|_| latin1(&bytes), str::to_owned)
+/// A document is UTF-8, unless it declares Latin-1.
+fn decode(bytes: &[u8]) -> Result<String, Malformed> {
+    let declaration = bytes.strip_prefix(b"<?xml").unwrap_or_default();
+    let declaration = declaration.split(|it| *it == b'>').next().unwrap_or_default();
+    let mut words = declaration.split(|it| b"'\"".contains(it));
+    if words.any(|word| word.eq_ignore_ascii_case(b"ISO-8859-1")) {
+        return Ok(text_file::latin1(bytes));
+    }
+    let not_utf8 = |NotUtf8 { line }| Malformed { line, problem: Problem::NotUtf8 };
+    Ok(text_file::utf8(bytes).map_err(not_utf8)?.into_owned())
 }
 
-struct Parser<'a> {
-    rest: &'a str,
-    line: usize,
-}
-
-impl<'a> Parser<'a> {
-    fn error(&self, problem: Problem) -> Malformed {
-        Malformed { line: self.line, problem }
+fn element(
+    node: Node<'_, '_>,
+    depth: usize,
+    line_at: &impl Fn(usize) -> usize,
+) -> Result<Element, Malformed> {
+    let line = line_at(node.range().start);
+    if depth > MAX_DEPTH {
+        return Err(Malformed { line, problem: Problem::TooDeep });
     }
-
-    fn take(&mut self, len: usize) -> &'a str {
-        let (taken, rest) = self.rest.split_at(len);
-        self.line += taken.matches('\n').count();
-        self.rest = rest;
-        taken
-    }
-
-    fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
-        self.take(self.rest.find(|c| !accepts(c)).unwrap_or(self.rest.len()))
-    }
-
-    /// Consumes `end`, and returns the text before it.
-    fn take_until(&mut self, end: &'static str) -> Result<&'a str, Malformed> {
-        let len = self.rest.find(end).ok_or(self.error(Problem::Expected(end)))?;
-        Ok(&self.take(len + end.len())[..len])
-    }
-
-    fn eat(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
-    }
-
-    fn expect(&mut self, prefix: &'static str) -> Result<(), Malformed> {
-        self.take_while(is_space);
-        self.eat(prefix).then_some(()).ok_or(self.error(Problem::Expected(prefix)))
-    }
-
-    fn name(&mut self) -> Result<&'a str, Malformed> {
-        match self.take_while(|c| c.is_alphanumeric() || "-_.:".contains(c)) {
-            "" => Err(self.error(Problem::Expected("a name"))),
-            name => Ok(name),
-        }
-    }
-
-    /// Skips a comment or a processing instruction, and returns whether there was one.
-    fn skip_comment(&mut self) -> Result<bool, Malformed> {
-        match [("<!--", "-->"), ("<?", "?>")].into_iter().find(|(start, _)| self.eat(start)) {
-            Some((_, end)) => self.take_until(end).map(|_| true),
-            None => Ok(false),
-        }
-    }
-
-    fn skip_outside_root(&mut self) -> Result<(), Malformed> {
-        loop {
-            self.take_while(is_space);
-            if self.eat("<!DOCTYPE") {
-                self.take_while(|c| !['[', '>'].contains(&c));
-                if self.eat("[") {
-                    self.take_until("]")?;
-                }
-                self.expect(">")?;
-            } else if !self.skip_comment()? {
-                return Ok(());
-            }
-        }
-    }
-
-    fn element(&mut self, depth: usize) -> Result<Element, Malformed> {
-        if depth > MAX_DEPTH {
-            return Err(self.error(Problem::TooDeep));
-        }
-        self.expect("<")?;
-        let (line, name) = (self.line, self.name()?.to_owned());
-        let mut element = Element { name, line, ..Element::default() };
-        loop {
-            self.take_while(is_space);
-            if self.eat("/>") {
-                return Ok(element);
-            } else if self.eat(">") {
-                return self.content(element, depth);
-            }
-            element.attributes.push(self.attribute()?);
-        }
-    }
-
-    fn attribute(&mut self) -> Result<(String, String), Malformed> {
-        let name = self.name()?.to_owned();
-        self.expect("=")?;
-        self.take_while(is_space);
-        let quote = ["\"", "'"].into_iter().find(|quote| self.eat(quote));
-        let value = self.take_until(quote.ok_or(self.error(Problem::Expected("\" or '")))?)?;
-        Ok((name, unescape(value).ok_or(self.error(Problem::InvalidEntity))?))
-    }
-
-    /// Parses what follows the start tag, up to and including the end tag.
-    fn content(&mut self, mut element: Element, depth: usize) -> Result<Element, Malformed> {
-        loop {
-            let text = self.take_while(|c| c != '<');
-            element.text += &unescape(text).ok_or(self.error(Problem::InvalidEntity))?;
-            if self.rest.is_empty() || self.eat("</") {
-                break;
-            } else if self.eat("<![CDATA[") {
-                element.text += self.take_until("]]>")?;
-            } else if !self.skip_comment()? {
-                element.children.push(self.element(depth + 1)?);
-            }
-        }
-        if self.name().ok() != Some(&element.name) {
-            return Err(self.error(Problem::Unclosed(element.name)));
-        }
-        self.expect(">")?;
-        element.text = element.text.java_trim().to_owned();
-        Ok(element)
-    }
-}
-
-/// Replaces the predefined entities and character references. `None` if there is any other.
-fn unescape(text: &str) -> Option<String> {
-    let mut parts = text.split('&');
-    let mut unescaped = parts.next()?.to_owned();
-    for part in parts {
-        let (entity, rest) = part.split_once(';')?;
-        unescaped.push(match entity {
-            "amp" => '&',
-            "apos" => '\'',
-            "gt" => '>',
-            "lt" => '<',
-            "quot" => '"',
-            _ => char::from_u32(match entity.strip_prefix("#x") {
-                Some(hex) => u32::from_str_radix(hex, 16).ok()?,
-                None => entity.strip_prefix('#')?.parse().ok()?,
-            })?,
-        });
-        unescaped += rest;
-    }
-    Some(unescaped)
+    let attributes = node.attributes().map(|it| (it.name().to_owned(), it.value().to_owned()));
+    let children = node.children().filter(Node::is_element);
+    let text: String = node.children().filter(Node::is_text).filter_map(|it| it.text()).collect();
+    Ok(Element {
+        name: node.tag_name().name().to_owned(),
+        line,
+        attributes: attributes.collect(),
+        children: children.map(|it| element(it, depth + 1, line_at)).collect::<Result<_, _>>()?,
+        text: text.java_trim().to_owned(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::properties::to_latin1;
 
-    const DOCUMENT: &str = "<?xml version='1.0'?>\n<!DOCTYPE a [<!ENTITY e 'x'>]>\n<!-- <b> -->\n\
+    const DOCUMENT: &str = "<?xml version='1.0'?>\n<!DOCTYPE a>\n<!-- <b> -->\n\
         <a k = 'é&lt;\"' >\n<!--b/--><B>\n x&#38;&#x26;<![CDATA[<&]]> </B ><c/></a>\n";
 
     #[test]
@@ -238,7 +139,7 @@ mod tests {
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             marked.clone().into_bytes(),
-            crate::config::properties::to_latin1(DOCUMENT),
+            to_latin1(&DOCUMENT.replace("?>", " encoding='iso-8859-1'?>")),
             DOCUMENT.replace('\n', "\r\n").into_bytes(),
             DOCUMENT.replace('\n', "\r").into_bytes(),
         ] {
@@ -249,17 +150,17 @@ mod tests {
     #[test]
     fn errors_have_a_line_and_a_reason() {
         for (text, line, reason) in [
-            ("", 1, "expected <"),
-            ("<a>\n<b>\n</a>", 3, "expected </b>"),
-            ("<a>\n<!--b>\n</b></a>", 2, "expected -->"),
-            ("<a>\n<b></b--></a>", 2, "expected </b>"),
-            ("<a k=“v”/>", 1, "expected \" or '"),
-            ("<a/>\n<a/>", 2, "expected the end of the file"),
-            ("<!DOCTYPE a [<!ENTITY e SYSTEM 'f'>]><a>&e;</a>", 1, "invalid entity"),
-            (&"<a>".repeat(100_000), 1, "more than 32 nested elements"),
+            ("", 1, "does not have a root"),
+            ("<a>\n<b>\n</a>", 3, "expected 'b' tag"),
+            ("<a>\n<b/>\n", 3, "never closed"),
+            ("<a>\n<!--é--></a>", 2, "not UTF-8"),
+            ("<a>\n&e;</a>", 2, "unknown entity"),
+            ("<!DOCTYPE a [\n<!ENTITY e SYSTEM 'f'>]><a>&e;</a>", 2, "<!ENTITY> is not supported"),
+            (&("<a>".repeat(33) + &"</a>".repeat(33)), 1, "more than 32 nested elements"),
+            (&"<a>".repeat(100_000), 1, "too deeply nested"),
         ] {
-            let error = parse(text.as_bytes()).unwrap_err();
-            assert!(error.line == line && error.to_string().starts_with(reason), "{error:?}");
+            let error = parse(&to_latin1(text)).unwrap_err();
+            assert!(error.line == line && error.to_string().contains(reason), "{error:?}");
         }
     }
 

@@ -1,10 +1,11 @@
 //! `ironkeeper digest`: hashes passwords for digest ACLs and for the superuser, with the algorithm
 //! that the server's system properties select. Java: `DigestAuthenticationProvider.main`.
 
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal};
 use std::process::ExitCode;
 
 use crate::auth::digest::Algorithm;
+use crate::base::text_file;
 use crate::cli::err;
 use crate::cli::program::{Arguments, INVALID_INVOCATION, Subcommand, UsageError};
 use crate::config::load;
@@ -77,15 +78,10 @@ fn piped_password(input: impl BufRead, skips_blank_lines: bool) -> io::Result<St
     const MAX_INPUT_BYTES: u64 = 16 << 20;
     let mut input = input.take(MAX_INPUT_BYTES);
     loop {
-        let mut line = Vec::new();
-        let is_end = input.read_until(b'\n', &mut line)? == 0;
-        let is_utf16 = matches!(line[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-        if is_utf16 {
-            input.read_to_end(&mut line)?;
-        }
+        let line = text_file::read_part(&mut input)?;
         let unusable = |error| io::Error::other(format!("Cannot use standard input: {error}"));
         let password = input_files::passwords_in(&line).map_err(unusable)?.into_iter().next();
-        if password.is_some() || is_end || !skips_blank_lines {
+        if password.is_some() || line.is_empty() || !skips_blank_lines {
             return Ok(password.unwrap_or_default());
         }
     }

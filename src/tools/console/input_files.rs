@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 
+use crate::base::text_file;
 use crate::config::properties::{self, Entry};
 
 /// A longer file is not a password, and would not fit in an HTTP header.
@@ -10,7 +11,7 @@ const MAX_PASSWORD_BYTES: usize = 4_096;
 
 /// The text and the entries of a file with the syntax of `zoo.cfg`.
 pub fn settings_file(path: &str) -> io::Result<(String, Vec<Entry>)> {
-    let text = properties::decode(&fs::read(path)?).replace("\r\n", "\n").replace('\r', "\n");
+    let text = text_file::with_line_feeds(&properties::decode(&fs::read(path)?));
     if text.contains('\0') {
         return Err(io::Error::other("it has NUL bytes. Save it as UTF-8"));
     }
@@ -37,8 +38,7 @@ pub fn password_in(input: impl Read) -> io::Result<String> {
 
 /// The lines that are not blank. Spaces belong to a password; a byte order mark does not.
 pub fn passwords_in(bytes: &[u8]) -> io::Result<Vec<String>> {
-    let bytes = properties::without_bom(bytes);
-    let text = str::from_utf8(&bytes).ok().filter(|text| !text.contains('\0'));
+    let text = text_file::utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| io::Error::other("it is not UTF-8 text"))?;
     let lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
     Ok(lines.map(str::to_owned).collect())

@@ -98,9 +98,10 @@ def test_promoting_a_degraded_observer_warns(start):
 
 
 def test_a_new_member_needs_the_session_secret(start, lab):
-    file, secret = lab.directory / "secrets", "3f9c1e7a5b20d846c7e1a9035fb2486d"
+    file, secret = lab.directory / "sÃ©crets", "3f9c1e7a5b20d846c7e1a9035fb2486d"
     file.write_text(secret)
-    cluster = start(config={"sessionSecretFile": file})
+    # The lab writes zoo.cfg in UTF-8, and a server reads it as Latin-1.
+    cluster = start(config={"sessionSecretFile": str(file).encode("latin-1").decode()})
     file.unlink()
     assert_fails(cluster, REFUSED, str(file), *join(4), on=4)
     file.write_text(secret[::-1])

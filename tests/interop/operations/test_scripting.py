@@ -153,6 +153,21 @@ def test_files_mean_the_same_to_every_reader(lab, encoding):
     assert pipe("read-file", "settings", "/dev/stdin", data="a=b\r\n".encode(encoding)) == b"a=b\n"
 
 
+def test_a_converted_export_names_its_remedy(lab):
+    at = ("--server", lab.server(zk.OURS).start().address)
+    pipe("put", "/a", *at, data="é\r\n".encode())
+    export = pipe("export", "/a", *at)
+    for path, data in {
+        "/b": export.decode().encode("utf-16"),
+        "/c": export.replace(b"\n", b"\r"),
+    }.items():
+        command = [zk.binary(), "import", path, *at]
+        error = subprocess.run(command, input=data, capture_output=True, check=False).stderr
+        _, remedy = re.search(r"Convert it with (.)(.*)\1", error.decode()).groups()
+        pipe("import", path, *at, data=subprocess.check_output(["sh", "-c", remedy], input=data))
+        assert pipe("get", path, *at) == "é\r\n".encode()
+
+
 def test_commands_answer_for_what_was_named(lab, tmp_path):
     server = lab.server(zk.OURS).start()
     config, broken = server.config_file(), tmp_path / "broken.cfg"

@@ -12,6 +12,7 @@ use std::io::{self, BufRead, Read, Seek};
 
 use crate::admin::Json;
 use crate::auth::base64;
+use crate::base::text_file;
 use crate::cli::format::{acl_entry, parse_acl_entry};
 use crate::tools::console::output::json_line;
 use crate::tools::operations::subtree::paths;
@@ -121,6 +122,8 @@ pub(super) struct InvalidExport {
 enum Fault {
     Io(io::Error),
     Syntax(String),
+    Utf16,
+    CarriageReturns,
     Header,
     Version,
     Truncated,
@@ -140,6 +143,10 @@ impl fmt::Display for InvalidExport {
         match &self.fault {
             Fault::Io(error) => write!(f, "cannot read it: {error}"),
             Fault::Syntax(error) => f.write_str(error),
+            Fault::Utf16 => f.write_str("it is UTF-16. Convert it with 'iconv -f UTF-16 -t UTF-8'"),
+            Fault::CarriageReturns => {
+                f.write_str(r#"its lines end with CR alone. Convert it with "tr '\r' '\n'""#)
+            }
             Fault::Header => f.write_str("expected the header that 'ironkeeper export' writes"),
             Fault::Version => f.write_str("this version of the format needs a newer IronKeeper"),
             Fault::Truncated => write!(f, "it is truncated before its last line, {END}"),
@@ -223,7 +230,11 @@ impl<R: BufRead + Seek> Reader<R> {
         let mut bytes = Vec::new();
         while bytes.trim_ascii().is_empty() {
             self.line += 1;
-            if self.read_up_to(CHUNK_BYTES, &mut bytes)? {
+            let is_long = self.read_up_to(CHUNK_BYTES, &mut bytes)?;
+            if self.line == 1 {
+                check_text_format(&bytes)?;
+            }
+            if is_long {
                 let len = self.measure_line(&mut bytes)?;
                 bytes.try_reserve_exact(len).map_err(|_| Fault::NoMemory(len))?;
                 self.read_up_to(len, &mut bytes)?;
@@ -232,10 +243,8 @@ impl<R: BufRead + Seek> Reader<R> {
                 return Ok(None);
             }
         }
-        let text = str::from_utf8(&bytes).map_err(|error| error.to_string());
-        // Some editors add a byte order mark.
-        let parse = |text: &str| Json::parse(text.trim_start_matches('\u{feff}'));
-        match text.and_then(|text| parse(text).map_err(|error| error.to_string())) {
+        let text = text_file::utf8(&bytes).map_err(|_| "it is not UTF-8".to_owned());
+        match text.and_then(|text| Json::parse(&text).map_err(|error| error.to_string())) {
             Ok(json) => Ok(Some(json)),
             Err(error) if bytes.ends_with(b"\n") => Err(Fault::Syntax(error)),
             Err(_) => Err(Fault::Truncated),
@@ -274,6 +283,17 @@ impl<R: BufRead + Seek> Reader<R> {
             _ => return Err(Fault::Syntax("expected '}' at its end".into())),
         }
         Ok(len)
+    }
+}
+
+/// Names what a shell or an editor has done to an export, given the start of its first line.
+fn check_text_format(start: &[u8]) -> Result<(), Fault> {
+    if text_file::is_utf16(start) {
+        Err(Fault::Utf16)
+    } else if start.windows(3).any(|it| it == b"}\r{") {
+        Err(Fault::CarriageReturns)
+    } else {
+        Ok(())
     }
 }
 
@@ -323,6 +343,19 @@ mod tests {
             assert_eq!(read(text.as_bytes()).unwrap(), [large]);
             let error = read(&text.as_bytes()[..text.len() - 3]).unwrap_err();
             assert!(matches!(error.fault, Fault::Truncated), "{error}");
+        }
+    }
+
+    #[test]
+    fn another_encoding_or_line_end_is_named() {
+        for len in [0, CHUNK_BYTES] {
+            let top = record("/", Some(&vec![b'a'; len]));
+            let text = format!("\u{feff}{}\n{}\n{END}\n", header(), top.line());
+            assert_eq!(read(text.as_bytes()).unwrap(), [top]);
+            let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+            assert!(matches!(read(&utf16).unwrap_err().fault, Fault::Utf16));
+            let error = read(text.replace('\n', "\r").as_bytes()).unwrap_err();
+            assert!(matches!(error.fault, Fault::CarriageReturns), "{error}");
         }
     }
 
