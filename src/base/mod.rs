@@ -5,6 +5,7 @@ pub mod backoff;
 pub(crate) mod buffer_pool;
 pub(crate) mod busy_clock;
 pub(crate) mod cache;
+pub(crate) mod calendar;
 pub(crate) mod disk_calls;
 pub(crate) mod duration;
 #[cfg(feature = "internals")]

@@ -168,12 +168,8 @@ impl MemberFiles {
 
     /// The configuration file may contain passwords, so new files get its permissions.
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
-        let file = self.disk.create_like(&disk::tmp_name(path), &self.config_file);
-        file.and_then(|file| disk::replace_with(&*self.disk, path, file, bytes)).map_err(|e| {
-            // What could not take its place is of no use.
-            let _ = self.disk.remove(&disk::tmp_name(path));
-            StorageError::io("writing", path)(e)
-        })
+        let write = |tmp: &Path| disk::fill(self.disk.create_like(tmp, &self.config_file)?, bytes);
+        disk::replace(&*self.disk, path, write).map_err(StorageError::io("writing", path))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::der::{Der, INTEGER, SEQUENCE, tagged};
 use super::name;
+use crate::base::calendar::days_from_civil;
 
 /// The encoding of version 3, the only version that has extensions.
 const VERSION_3: u32 = 2;
@@ -117,15 +118,7 @@ pub fn time(der: &mut Der<'_>) -> Option<i64> {
     let parts: &[u8; 10] = rest.try_into().ok()?;
     let part = |i: usize| number(&parts[2 * i..2 * i + 2]);
     let [month, day, hour, minute, second] = [0, 1, 2, 3, 4].map(part);
-    Some(((days(year, month, day) * 24 + hour) * 60 + minute) * 60 + second)
-}
-
-/// Days from 1970-01-01 to a date of the Gregorian calendar.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    // Years that begin in March have their leap day at the end.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + (153 * month + 2) / 5 + day - 1 - 719_468
+    Some(((days_from_civil(year, month, day) * 24 + hour) * 60 + minute) * 60 + second)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::base::whitespace::JavaTrim;
 use crate::cli::{commands, words};
+use crate::storage::disk::{self, RealDisk};
 
 const FILE: &str = ".zkCli_history";
 /// The file is trimmed to this many lines when it has more than twice as many.
@@ -59,9 +60,12 @@ fn open_private(file: &Path) -> io::Result<File> {
 }
 
 fn shorten(file: &Path, lines: &[String]) -> io::Result<()> {
-    let new = file.with_extension(format!("{}", std::process::id()));
-    open_private(&new)?.write_all((lines.join("\n") + "\n").as_bytes())?;
-    fs::rename(new, file)
+    disk::replace(&RealDisk, file, |new| {
+        _ = fs::remove_file(new);
+        let mut new = open_private(new)?;
+        new.write_all((lines.join("\n") + "\n").as_bytes())?;
+        new.sync_data()
+    })
 }
 
 #[cfg(test)]

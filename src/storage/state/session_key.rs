@@ -27,8 +27,7 @@ pub fn save(disk: &dyn Disk, layout: &Layout, key: &SessionKey) -> Result<()> {
     let mut bytes = key.to_bytes();
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     layout::recreating(disk, &layout.snap_dir(), || {
-        disk.create_private(&disk::tmp_name(&path))
-            .and_then(|file| disk::replace_with(disk, &path, file, &bytes))
+        disk::replace(disk, &path, |tmp| disk::fill(disk.create_private(tmp)?, &bytes))
             .map_err(StorageError::io("writing", &path))
     })
 }

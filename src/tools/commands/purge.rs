@@ -6,6 +6,7 @@ use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::base::calendar::MONTHS;
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -132,8 +133,6 @@ fn remove_old_files(
 
 /// The line about a file, as Java prints it in an English locale.
 pub fn announcement(file: &OldFile) -> String {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let date = match sys::local_time(file.modified.div_euclid(1000)) {
         None => String::from("?"),
         Some(t) => {

@@ -10,11 +10,12 @@ use std::path::PathBuf;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::tools::console::output::Report;
 use crate::tools::console::time;
-use crate::tools::operations::backups::source::{self, Point, Source};
+use crate::tools::operations::backups::source::{Point, Source};
 use crate::tools::operations::backups::{directory, guarded};
 use crate::tools::operations::subtree::plan::Policy;
 use crate::tools::operations::subtree::root;
 use crate::tools::remote::{self, DRY_RUN, LocalServer, Remote};
+use crate::wire::parse_zxid;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "restore",
@@ -141,7 +142,7 @@ fn point(arguments: &Arguments) -> Result<Point, UsageError> {
 /// File names have zxids in hexadecimal and JSON has them in decimal, both without a prefix.
 fn zxid(text: &str) -> Result<i64, UsageError> {
     let number = text.trim().to_lowercase();
-    let hexadecimal = source::parse_zxid(&number).or(source::parse_zxid(&format!("0x{number}")));
+    let hexadecimal = parse_zxid(&number).or(parse_zxid(&format!("0x{number}")));
     let reason = match (hexadecimal, number.parse().ok().filter(|zxid: &i64| *zxid >= 0)) {
         (Some(hexadecimal), Some(decimal)) if hexadecimal != decimal => format!(
             "digits alone are ambiguous. Write {hexadecimal:#x} if they are hexadecimal, as in a \

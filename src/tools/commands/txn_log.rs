@@ -14,7 +14,7 @@ use crate::cli::err;
 use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
 use crate::storage::log_reader::{Frame, FrameError, Frames, HEADER};
 use crate::tools::host::owner;
-use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of};
+use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of, parse_zxid};
 
 pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "txnlog",
@@ -84,10 +84,8 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
 
 /// Parses `0x1f`, `1f` or `31`.
 fn number(text: &str) -> Option<i64> {
-    match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-        Some(digits) => i64::from_str_radix(digits, 16).ok(),
-        None => text.parse().or_else(|_| i64::from_str_radix(text, 16)).ok(),
-    }
+    let prefixed = parse_zxid(&text.to_lowercase());
+    prefixed.or(text.parse().ok()).or(parse_zxid(&format!("0x{text}")))
 }
 
 fn process(options: &Options, path: &Path) -> io::Result<()> {

@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use regex_lite::{Captures, Regex};
 
+use crate::base::calendar::{civil_from_days, days_from_civil};
 use crate::base::duration::{DAY, HOUR, MINUTE, SECOND, parse_duration};
 use crate::base::sys;
 
@@ -239,22 +240,6 @@ pub fn format(time: i64) -> String {
     let ((year, month, day), ms) = (civil_from_days(time.div_euclid(DAY)), time.rem_euclid(DAY));
     let (hour, minute, second) = (ms / HOUR, ms % HOUR / MINUTE, ms % MINUTE / SECOND);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % SECOND)
-}
-
-/// Days since 1970. The computation's years begin in March, so that a leap day is a year's last.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    365 * year + leap_days + (153 * month + 2) / 5 + day - 719_469
-}
-
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let mut year = 1971 + (days * 400).div_euclid(146_097);
-    while days_from_civil(year, 1, 1) > days {
-        year -= 1;
-    }
-    let month = (1..=12).rfind(|month| days_from_civil(year, *month, 1) <= days).unwrap_or(1);
-    (year, month, days - days_from_civil(year, month, 1) + 1)
 }
 
 #[cfg(test)]

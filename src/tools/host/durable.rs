@@ -30,17 +30,14 @@ fn replace_with(
     mut content: impl Read,
     set_attributes: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let new = disk::tmp_name(path);
-    // If a leftover cannot be removed, creating the file fails.
-    _ = fs::remove_file(&new);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-    io::copy(&mut content, &mut file)?;
-    set_attributes(&file)?;
-    file.sync_all()?;
-    // A program cannot be executed while it is open for writing.
-    drop(file);
-    fs::rename(&new, path)?;
-    RealDisk.sync_dir(disk::parent(path))
+    disk::replace(&RealDisk, path, |new| {
+        // If a leftover cannot be removed, creating the file fails.
+        _ = fs::remove_file(new);
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(new)?;
+        io::copy(&mut content, &mut file)?;
+        set_attributes(&file)?;
+        file.sync_all()
+    })
 }
 
 /// For root: changes the content of a file if it exists, and keeps its attributes. Follows no

@@ -18,7 +18,7 @@ use crate::storage::log_range::LogRange;
 use crate::storage::log_reader::{Bookmark, HEADER, RawTxn, log_files};
 use crate::storage::{Layout, RealDisk, StorageError, committed, snap_store};
 use crate::tree::{FrozenTree, node_digest};
-use crate::wire::{Acl, Id};
+use crate::wire::{Acl, Id, parse_zxid};
 
 /// How long the log of a follower may lag behind the commits that it has applied.
 const LOG_LAG: Duration = Duration::from_secs(3);
@@ -149,10 +149,6 @@ fn format_ranges(ranges: &[(i64, i64)]) -> String {
 fn zxid_parameter(name: &str, text: Option<&str>) -> Result<Option<i64>, Failure> {
     let invalid = || (400, format!("Invalid parameter {name}: expected a hexadecimal zxid"));
     text.map(|text| parse_zxid(text).ok_or_else(invalid)).transpose()
-}
-
-fn parse_zxid(text: &str) -> Option<i64> {
-    i64::from_str_radix(text.strip_prefix("0x")?, 16).ok().filter(|zxid| *zxid >= 0)
 }
 
 /// The zxid and digest of the tree and the time, if the tree holds only committed transactions.

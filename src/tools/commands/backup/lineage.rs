@@ -6,10 +6,10 @@
 use crate::storage::RealDisk;
 use crate::tools::operations::backups::error::Result;
 use crate::tools::operations::backups::manifest::Generation;
-use crate::tools::operations::backups::source::parse_zxid;
 use crate::tools::operations::backups::store::{Store, load_options};
 use crate::tools::remote::Response;
 use crate::tree::Values;
+use crate::wire::parse_zxid;
 
 /// The earliest transaction that has left a trace on a server.
 #[derive(Clone, Copy)]

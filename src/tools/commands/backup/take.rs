@@ -24,11 +24,12 @@ use crate::tools::operations::backups::download::{
 };
 use crate::tools::operations::backups::error::{Error, Result};
 use crate::tools::operations::backups::manifest::{Generation, Manifest, Range};
-use crate::tools::operations::backups::source::{self, parse_zxid};
+use crate::tools::operations::backups::source;
 use crate::tools::operations::backups::store::{Ensemble, Incoming, Store, as_owner, load_options};
 use crate::tools::remote::retry::retry;
 use crate::tools::remote::{self, Admin, Kind, Remote, Response};
 use crate::tree::Values;
+use crate::wire::parse_zxid;
 
 /// How long to retry while the server is busy with another snapshot, or rate-limits requests.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);

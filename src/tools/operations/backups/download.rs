@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use super::error::{Error, Result};
 use super::manifest::Generation;
-use super::source::parse_zxid;
 use super::store::{Ensemble, Incoming, Store, load_options};
 use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
 use crate::storage::log_reader::HEADER;
@@ -16,6 +15,7 @@ use crate::tools::console::output::Progress;
 use crate::tools::console::time;
 use crate::tools::remote::{self, Admin, Kind, Response};
 use crate::tree::{DataTree, Values};
+use crate::wire::parse_zxid;
 
 /// A server responds only when it has written its snapshot, or has checked its logs.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);

@@ -126,11 +126,6 @@ fn newest_mtime(tree: &DataTree) -> Option<i64> {
     (newest > 0).then_some(newest)
 }
 
-pub fn parse_zxid(text: &str) -> Option<i64> {
-    let digits = text.strip_prefix("0x").filter(|it| it.bytes().all(|b| b.is_ascii_hexdigit()))?;
-    i64::from_str_radix(digits, 16).ok()
-}
-
 /// Warns of generations with a missing or truncated file, except for the `known` ones. Returns
 /// their numbers.
 pub fn warn_of_damage(store: &Store, known: &[u32]) -> Vec<u32> {

@@ -388,17 +388,14 @@ impl Store {
     /// Replaces a file atomically and durably.
     fn replace(&self, name: &str, text: &str) -> Result<()> {
         let path = self.dir.join(name);
-        let tmp = disk::tmp_name(&path);
-        let write = || {
-            let mut file = create_anew(self.writer, &tmp)?;
+        let write = |tmp: &Path| {
+            let mut file = create_anew(self.writer, tmp)?;
             file.write_all(text.as_bytes())?;
             file.sync_data()?;
             // A directory that appears after this check lacks the temporary file.
-            self.check_lock()?;
-            self.writer.rename(&tmp, &path)?;
-            RealDisk.sync_dir(&self.dir)
+            self.check_lock()
         };
-        write().map_err(Error::io(&path))
+        disk::replace(&self.writer, &path, write).map_err(Error::io(&path))
     }
 
     /// Commits the manifest, and deletes the files that it lists as obsolete.
