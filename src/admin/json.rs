@@ -71,6 +71,22 @@ impl Json {
         value.map_or(Self::Null, Into::into)
     }
 
+    /// The value on one line, without spaces.
+    pub(crate) fn to_line(&self) -> String {
+        let member = |(key, value): &(String, Self)| {
+            format!("{}:{}", Self::from(key.as_str()), value.to_line())
+        };
+        match self {
+            Self::List(all) => {
+                format!("[{}]", Vec::from_iter(all.iter().map(Self::to_line)).join(","))
+            }
+            Self::Object(all) => {
+                format!("{{{}}}", Vec::from_iter(all.iter().map(member)).join(","))
+            }
+            scalar => scalar.to_string(),
+        }
+    }
+
     pub(super) fn print(&self, depth: usize, out: &mut impl Write) -> fmt::Result {
         match self {
             Self::Null => out.write_str("null"),

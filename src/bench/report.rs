@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::histogram::Histogram;
+use crate::admin::{Json, Value};
 
 /// Percentiles that are shown.
 const SHARES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p999", 0.999)];
@@ -27,21 +28,13 @@ impl Report {
     }
 
     pub fn to_json(&self) -> String {
-        let mut out = String::from("{");
-        for (name, value) in &self.figures {
-            let _ = write!(out, "\"{name}\":{},", round(*value));
-        }
-        out.push_str("\"latency_us\":{");
-        for (i, (name, h)) in self.latencies.iter().enumerate() {
-            let comma = if i > 0 { "," } else { "" };
-            let _ = write!(out, "{comma}\"{name}\":{{\"count\":{}", h.count());
-            for (label, us) in columns(h) {
-                let _ = write!(out, ",\"{label}\":{us}");
-            }
-            out.push('}');
-        }
-        out.push_str("}}");
-        out
+        let row = |h: &Histogram| {
+            let columns = [("count", h.count() as f64)].into_iter().chain(columns(h));
+            Json::object(columns.map(|(label, value)| (label, number(value))))
+        };
+        let latencies = Json::object(self.latencies.iter().map(|(name, h)| (name, row(h))));
+        let figures = self.figures.iter().map(|(name, value)| (&name[..], number(round(*value))));
+        Json::object(figures.chain([("latency_us", latencies)])).to_line()
     }
 
     pub fn to_text(&self) -> String {
@@ -72,6 +65,11 @@ fn columns(h: &Histogram) -> Vec<(&'static str, f64)> {
     let mut columns: Vec<_> = SHARES.iter().map(|&(l, s)| (l, us(h.percentile(s)))).collect();
     columns.extend([("max", us(h.max())), ("mean", us(h.mean()))]);
     columns
+}
+
+/// A count has no decimal point.
+fn number(value: f64) -> Json {
+    if value.fract() == 0.0 { Value::Whole(value as i64) } else { Value::Real(value) }.into()
 }
 
 /// Rounds to three decimal places.

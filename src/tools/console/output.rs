@@ -51,14 +51,7 @@ pub fn without_controls(output: impl Display) -> String {
 
 /// JSON on one line, [`without_controls`].
 pub fn json_line(json: &Json) -> String {
-    let member = |(key, value): &(String, Json)| {
-        format!("{}:{}", without_controls(Json::from(key.as_str())), json_line(value))
-    };
-    match json {
-        Json::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(json_line)).join(",")),
-        Json::Object(all) => format!("{{{}}}", Vec::from_iter(all.iter().map(member)).join(",")),
-        scalar => without_controls(scalar),
-    }
+    without_controls(json.to_line())
 }
 
 /// Aligned columns under a heading. Cells are made [`printable`].
