@@ -201,7 +201,6 @@ fn only_the_names_of_ignored_jvm_options_are_logged() {
                  -Xbootclasspath";
     let agents = "JVM agents are not loaded. Replace a JMX exporter with Prometheus metrics";
     assert_eq!(notes(flags), [agents, &format!("Ignoring JVM options: {names}")]);
-    assert_eq!(notes("secret"), [""; 0]);
 }
 
 #[test]

@@ -347,7 +347,12 @@ fn a_multi_read_waits_for_as_much_memory_as_it_will_take() {
     let txn = Txn::SetData(SetDataTxn { path: "/open".into(), data, version: 1 });
     db.write().tree.apply(&TxnHeader::default(), &txn, &mut |_| {});
     let auth = AuthSchemes::new(&AuthConfig::default()).unwrap();
-    let view = ReadView { state: &db.read(), auth: &auth, count: &|_, _| () };
+    let view = ReadView {
+        state: &db.read(),
+        auth: &auth,
+        limits: MultiReadLimits::NONE,
+        count: &|_, _| (),
+    };
     let size = view.reply_size(5, code::MULTI_READ, &multi_read_of("/open", 100), 1_000);
     assert!((10_000_000..11_000_000).contains(&size), "{size}");
 }

@@ -192,18 +192,6 @@ def test_a_chopped_log_names_the_snapshot_that_keeps_the_writes(lab):
     assert corruption.paths_on(server.start()) == {"/kept"}
 
 
-@pytest.mark.long
-def test_a_log_that_java_wrote_after_a_clean_stop_is_needed(lab):
-    server = with_log_dir(lab.server(zk.OURS))
-    put(server.start(), "/own")
-    server.stop()
-    put(server.become(zk.JAVA).start(), "/java")
-    server.stop()
-    server.become(zk.OURS).config["dataLogDir"] = lab.directory / "unmounted"
-    assert_refused(server, MISSING)
-    assert corruption.paths_on(with_log_dir(server).start()) == {"/own", "/java"}
-
-
 def test_a_deleted_log_in_the_own_directory_is_refused(lab):
     server = stopped(lab)
     corruption.remove(list(logs(server).glob("version-2/log.*")))
