@@ -23,7 +23,8 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let is_unconnected = matches!(error, Error::Code { code: CONNECTION_LOSS, .. });
+        let is_unconnected = matches!(error, Error::Code { code: CONNECTION_LOSS, .. })
+            || error.is(ErrorCode::AuthFailed);
         Self { is_unconnected, ..Self::new(wording(&error)) }
     }
 }

@@ -5,7 +5,7 @@ use super::command::{Command, Failure, Outcome, number};
 use super::format;
 use super::print::{self, err, out};
 use crate::auth::base64;
-use crate::client::multi::{Op, OpResult};
+use crate::client::multi::Op;
 use crate::client::{Client, Create, Error, Result as ClientResult};
 use crate::wire::{Acl, CreateMode, ErrorCode};
 
@@ -175,7 +175,10 @@ fn delete_all(client: &Client, args: &Args) -> Outcome {
 
 fn delete_batch(client: &Client, paths: &[String]) -> ClientResult<bool> {
     let ops = paths.iter().map(|path| Op::Delete { path: path.clone(), version: -1 }).collect();
-    Ok(client.multi(ops)?.iter().all(|result| *result == OpResult::Delete))
+    match client.multi(ops) {
+        Err(Error::Multi { .. }) => Ok(false),
+        result => result.map(|_| true),
+    }
 }
 
 fn get(client: &Client, args: &Args) -> Outcome {

@@ -74,12 +74,15 @@ pub fn read_payload(stream: &mut impl Read, len: [u8; 4], buf: &mut Vec<u8>) -> 
     if &len == b"HTTP" {
         return Err(invalid(HTTP_PORT));
     }
-    let len = u32::from_be_bytes(len) as usize;
-    if len > MAX_FRAME {
-        return Err(invalid(format!("Packet len {len} is out of range")));
-    }
-    buf.resize(len, 0);
+    buf.resize(frame_len(len)?, 0);
     stream.read_exact(buf)
+}
+
+pub(super) fn frame_len(prefix: [u8; 4]) -> io::Result<usize> {
+    match u32::from_be_bytes(prefix) as usize {
+        len @ ..=MAX_FRAME => Ok(len),
+        len => Err(invalid(format!("Packet len {len} is out of range"))),
+    }
 }
 
 /// The addresses that `host:port` stands for.
@@ -162,8 +165,15 @@ impl Connection {
         &self.hello
     }
 
+    /// The underlying stream, for setting timeouts or shutting it down.
     pub fn stream(&self) -> &Stream {
         &self.stream
+    }
+
+    /// Limits each later read and write.
+    pub(crate) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.stream.set_read_timeout(timeout)?;
+        self.stream.set_write_timeout(timeout)
     }
 
     /// The stream alone, with everything on it read so far.

@@ -15,18 +15,22 @@ pub enum Error {
     Code { code: i32, path: Option<String> },
     /// The client refused to send the request: Java's `IllegalArgumentException`.
     Argument(String),
+    /// A transaction had no effect, because its operation at `index` has failed with `code`.
+    Multi { index: usize, code: i32, path: String },
 }
 
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    /// The error `code` of a request for `path`.
     pub fn new(code: i32, path: &str) -> Self {
         Self::Code { code, path: Some(path.to_owned()) }
     }
 
     /// Whether this is the given code.
     pub fn is(&self, expected: ErrorCode) -> bool {
-        matches!(self, Self::Code { code, .. } if *code == expected.code())
+        let wanted = expected.code();
+        matches!(self, Self::Code { code, .. } | Self::Multi { code, .. } if *code == wanted)
     }
 }
 
@@ -37,6 +41,9 @@ impl fmt::Display for Error {
                 write!(f, "KeeperErrorCode = {} for {path}", text(*code))
             }
             Self::Code { code, .. } => write!(f, "KeeperErrorCode = {}", text(*code)),
+            Self::Multi { index, code, path } => {
+                write!(f, "KeeperErrorCode = {} for {path} (operation {index})", text(*code))
+            }
             Self::Argument(what) => f.write_str(what),
         }
     }

@@ -7,11 +7,17 @@ use crate::wire::EventType;
 /// The state of a session, as reported in events. Java: `Watcher.Event.KeeperState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeeperState {
+    /// The connection is lost, and the session may expire. Stop relying on its locks.
     Disconnected,
+    /// A server serves the session.
     SyncConnected,
+    /// A server has rejected the credentials. The session is over.
     AuthFailed,
+    /// A server without a quorum serves reads.
     ConnectedReadOnly,
+    /// The application has closed the session.
     Closed,
+    /// A server has reported the session's end, or none has responded for 4/3 of its timeout.
     Expired,
 }
 

@@ -26,6 +26,7 @@ pub mod error;
 mod event;
 pub mod multi;
 mod ops;
+mod outgoing;
 pub mod paths;
 pub(crate) mod route;
 pub mod security;
@@ -34,8 +35,8 @@ mod session;
 mod tests;
 pub mod watches;
 
-use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
 
 pub use error::{Error, Result};
@@ -55,16 +56,17 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 /// A session with an ensemble. Operations block; [`Client::submit`] does not.
 pub struct Client {
     session: Arc<Session>,
-    on_event: Arc<dyn Fn(WatchedEvent) + Send + Sync>,
-    thread: Option<JoinHandle<()>>,
+    thread_id: ThreadId,
+    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Client {
     /// Starts connecting to `host:port,host:port/chroot` and returns immediately. Requests wait for
     /// the connection, and fail once every server has been tried. `read_only` allows servers in
     /// read-only mode. `on_event` receives each watch and session event before any reply that the
-    /// server sent after it. It runs on the session's thread, so it must not block or call an
-    /// operation of this client.
+    /// server sent after it. It runs on the session's thread, so it must not block: an operation
+    /// that would wait for a reply there fails with [`Error::Argument`]. If it panics, the session
+    /// continues.
     pub fn connect(
         servers: &str,
         timeout_ms: i32,
@@ -84,7 +86,7 @@ impl Client {
     ) -> Result<Self> {
         let servers = ConnectString::parse(servers)?;
         let hello = Hello { read_only, ..Hello::new(timeout_ms) };
-        Self::start(Session::new(servers, hello, security), Arc::new(on_event))
+        Self::start(Session::new(servers, hello, security, Box::new(on_event)))
     }
 
     /// Continues the new session of `connection`, and fails over to `servers`.
@@ -95,22 +97,23 @@ impl Client {
         timeout_ms: i32,
         on_event: impl Fn(WatchedEvent) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let session =
-            Session::new(ConnectString::parse(servers)?, Hello::new(timeout_ms), security);
+        let servers = ConnectString::parse(servers)?;
+        let session = Session::new(servers, Hello::new(timeout_ms), security, Box::new(on_event));
         session.adopt(connection);
-        Self::start(session, Arc::new(on_event))
+        Self::start(session)
     }
 
-    fn start(session: Session, on_event: Arc<dyn Fn(WatchedEvent) + Send + Sync>) -> Result<Self> {
+    fn start(session: Session) -> Result<Self> {
         let session = Arc::new(session);
-        let (runner, callback) = (session.clone(), on_event.clone());
+        let runner = Arc::clone(&session);
         let thread = thread::Builder::new()
             .name("zk-client".into())
-            .spawn(move || runner.run(&*callback))
+            .spawn(move || runner.run())
             .map_err(|e| Error::Argument(format!("cannot start a thread: {e}")))?;
-        Ok(Self { session, on_event, thread: Some(thread) })
+        Ok(Self { session, thread_id: thread.thread().id(), thread: Mutex::new(Some(thread)) })
     }
 
+    /// The current state of the session.
     pub fn state(&self) -> State {
         self.session.state()
     }
@@ -141,21 +144,34 @@ impl Client {
         self.session.submit(op, None, body)
     }
 
-    /// Closes the session on the server and ends the connection.
-    pub fn close(mut self) {
-        self.session.begin_close();
-        if self.state().is_connected() {
-            self.submit(code::CLOSE_SESSION, |_| {}).wait_for(CLOSE_PATIENCE);
+    /// Closes the session, which deletes its ephemeral znodes. The last event is
+    /// [`KeeperState::Closed`]. Without a connection, the znodes remain until the session expires.
+    /// Later requests fail with `SessionExpired`. It does nothing if the session is over or being
+    /// closed, and does not wait if the event callback calls it.
+    pub fn close(&self) {
+        if !self.session.begin_close() {
+            return;
+        }
+        let closing = self.state().is_connected().then(|| self.submit(code::CLOSE_SESSION, |_| {}));
+        if self.is_in_callback() {
+            return self.session.close_after_callback();
+        }
+        if let Some(ticket) = closing {
+            ticket.wait_for(CLOSE_PATIENCE);
         }
         self.end();
-        (self.on_event)(WatchedEvent::of(KeeperState::Closed));
+        self.session.notify(WatchedEvent::of(KeeperState::Closed));
     }
 
-    fn end(&mut self) {
-        self.session.stop();
+    fn is_in_callback(&self) -> bool {
+        thread::current().id() == self.thread_id
+    }
+
+    fn end(&self) {
         // Connecting may take long; the thread then ends by itself, without another event.
-        let connecting = self.state() == State::Connecting;
-        if let Some(thread) = self.thread.take().filter(|_| !connecting) {
+        let may_wait = self.session.stop() != State::Connecting && !self.is_in_callback();
+        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(thread) = thread.filter(|_| may_wait) {
             // A panic of the session's thread has been printed where it happened.
             let _ = thread.join();
         }

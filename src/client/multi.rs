@@ -11,27 +11,22 @@ use crate::wire::{CreateMode, Reader, Record, Stat};
 /// One operation of a multi.
 #[derive(Debug, Clone)]
 pub enum Op {
+    /// Creates a znode. `flags` is a [`CreateMode`] without a TTL.
     Create(CreateRequest),
     /// As [`Op::Create`], answered with a stat too.
     Create2(CreateRequest),
+    /// Creates a znode whose mode has a TTL.
     CreateTtl(CreateTtlRequest),
-    Delete {
-        path: String,
-        version: i32,
-    },
+    /// Deletes a znode that has this version, or any with −1.
+    Delete { path: String, version: i32 },
+    /// Replaces a znode's data.
     SetData(SetDataRequest),
-    Check {
-        path: String,
-        version: i32,
-    },
+    /// Requires that a znode exists and has this version, or any with −1.
+    Check { path: String, version: i32 },
     /// In a multiRead only.
-    GetData {
-        path: String,
-    },
+    GetData { path: String },
     /// In a multiRead only.
-    GetChildren {
-        path: String,
-    },
+    GetChildren { path: String },
 }
 
 /// How one operation of a multi ended.
@@ -49,14 +44,17 @@ pub enum OpResult {
         stat: Stat,
     },
     GetChildren(Vec<String>),
-    /// Its error code; 0 when another operation's failure undid it.
+    /// The error code of a read. In the raw reply to a failed transaction, 0 marks the operations
+    /// that were undone.
     Error(i32),
 }
 
 impl Op {
     fn code(&self) -> i32 {
         match self {
-            Self::Create2(r) if r.flags == CreateMode::Container as i32 => code::CREATE_CONTAINER,
+            Self::Create(r) | Self::Create2(r) if r.flags == CreateMode::Container as i32 => {
+                code::CREATE_CONTAINER
+            }
             Self::Create(_) => code::CREATE,
             Self::Create2(_) => code::CREATE2,
             Self::CreateTtl(_) => code::CREATE_TTL,
@@ -65,6 +63,19 @@ impl Op {
             Self::Check { .. } => code::CHECK,
             Self::GetData { .. } => code::GET_DATA,
             Self::GetChildren { .. } => code::GET_CHILDREN,
+        }
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self, Self::GetData { .. } | Self::GetChildren { .. })
+    }
+
+    /// The flags and the TTL of a create.
+    pub(super) fn creation(&self) -> Option<(i32, i64)> {
+        match self {
+            Self::Create(r) | Self::Create2(r) => Some((r.flags, 0)),
+            Self::CreateTtl(r) => Some((r.flags, r.ttl)),
+            _ => None,
         }
     }
 
@@ -113,6 +124,14 @@ pub fn read(body: &[u8]) -> Result<Vec<OpResult>> {
         }
         results.push(read_one(header.op, &mut reader)?);
     }
+}
+
+/// The index and the error code of the operation that has failed a transaction.
+pub(crate) fn first_failure(results: &[OpResult]) -> Option<(usize, i32)> {
+    results.iter().enumerate().find_map(|(index, result)| match result {
+        OpResult::Error(code) if *code != 0 => Some((index, *code)),
+        _ => None,
+    })
 }
 
 fn read_one(op: i32, r: &mut Reader<'_>) -> Result<OpResult> {

@@ -18,6 +18,7 @@ pub struct ConnectString {
 }
 
 impl ConnectString {
+    /// Fails if there is no server, or if the chroot is no valid path. The default port is 2181.
     pub fn parse(text: &str) -> Result<Self> {
         let (hosts, chroot) = match text.find('/') {
             Some(slash) => text.split_at(slash),

@@ -2,26 +2,29 @@
 //! and goes to the next server when it loses the present one. Java: `ClientCnxn`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasher, Hasher, RandomState};
-use std::io::{self, Write};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Read, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use mio::{Events, Interest, Poll, Token};
 
 use super::cleartext::{self, Secret};
-use super::conn::{Connection, Hello, invalid, is_timeout, put_request};
+use super::conn::{Connection, Hello, frame_len, invalid, put_request, resolve};
 use super::diagnosis::{Cause, explain};
 use super::error::CONNECTION_LOSS;
 use super::event::{KeeperState, WatchedEvent};
+use super::outgoing::Outgoing;
 use super::paths::ConnectString;
-use super::security::Security;
+use super::security::{Order, Rejection, Security};
 use super::watches::{Watches, Wish};
 use crate::base::backoff::Backoff;
 use crate::transport::stream::Stream;
-use crate::wire::op::xid;
-use crate::wire::proto::{AuthPacket, ReplyHeader, WatcherEvent};
+use crate::wire::op::{WatcherType, xid};
+use crate::wire::proto::{AuthPacket, ConnectResponse, ReplyHeader, SetWatches2, WatcherEvent};
 use crate::wire::{ErrorCode, Reader, Record, code};
 
 /// Pauses after all servers have been tried and none has served for long, from first to last.
@@ -35,10 +38,13 @@ const LOOK_PATIENCE: Duration = Duration::from_secs(1);
 /// What a session is doing. Java: `ZooKeeper.States`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
+    /// There is no connection. An established session may expire at any time.
     Connecting,
     Connected,
     ConnectedReadOnly,
+    /// The session has expired, or was closed.
     Closed,
+    /// A server has rejected the credentials.
     AuthFailed,
 }
 
@@ -48,6 +54,7 @@ impl State {
         !matches!(self, Self::Closed | Self::AuthFailed)
     }
 
+    /// Whether a server is serving the session, perhaps only its reads.
     pub fn is_connected(self) -> bool {
         matches!(self, Self::Connected | Self::ConnectedReadOnly)
     }
@@ -77,56 +84,39 @@ impl Ticket {
     }
 }
 
+/// What the reply to a request does to the session's watches.
+#[derive(Debug)]
+pub(super) enum WatchChange {
+    Add(Wish),
+    /// `path` is the server's. With `local`, the watches go even if the request fails.
+    Remove {
+        path: String,
+        which: WatcherType,
+        local: bool,
+    },
+}
+
 #[derive(Debug)]
 struct Pending {
     xid: i32,
-    watch: Option<Wish>,
+    change: Option<WatchChange>,
     reply: Sender<Reply>,
-}
-
-impl Pending {
-    fn finish(self, reply: Reply) {
-        // Nobody waits any more: that is the caller's choice.
-        let _ = self.reply.send(reply);
-    }
-}
-
-/// The sending half; its lock is held over writes, so that requests go out as `pending` lists them.
-#[derive(Debug)]
-struct Outgoing {
-    stream: Option<Arc<Stream>>,
-    /// There will be no stream any more.
-    stopped: bool,
-    next_xid: i32,
-    /// Frames submitted while there was no connection.
-    queued: Vec<u8>,
-    last_sent: Instant,
-    /// Sent first on every new connection.
-    auth: Vec<AuthPacket>,
-}
-
-impl Outgoing {
-    fn send(&mut self, frame: &[u8]) {
-        match self.stream.as_deref() {
-            None => self.queued.extend_from_slice(frame),
-            Some(mut stream) => {
-                self.last_sent = Instant::now();
-                if stream.write_all(frame).is_err() {
-                    // The reading side notices and fails everything under way.
-                    stream.shut_down();
-                }
-            }
-        }
-    }
 }
 
 #[derive(Debug)]
 struct Shared {
     state: State,
     closing: bool,
+    /// The callback has closed the session, so its thread completes that.
+    closes_itself: bool,
+    next_xid: i32,
     pending: VecDeque<Pending>,
     watches: Watches,
     hello: Hello,
+    /// Sent first on every new connection.
+    auth: Vec<AuthPacket>,
+    /// When a server last sent something.
+    heard: Instant,
     /// Why each of the servers has refused, since one has served.
     refusals: BTreeMap<String, Arc<io::Error>>,
     /// The server to try next: it takes writes.
@@ -136,13 +126,15 @@ struct Shared {
 }
 
 /// What the caller's threads and the session's thread share. Locks: `outgoing` before `shared`.
-#[derive(Debug)]
 pub struct Session {
     outgoing: Mutex<Outgoing>,
     shared: Mutex<Shared>,
     servers: ConnectString,
     security: Security,
+    on_event: OnEvent,
 }
+
+pub(super) type OnEvent = Box<dyn Fn(WatchedEvent) + Send + Sync>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic elsewhere leaves these plain values whole.
@@ -150,26 +142,27 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Session {
-    pub fn new(servers: ConnectString, hello: Hello, security: Security) -> Self {
-        let outgoing = Outgoing {
-            stream: None,
-            stopped: false,
-            next_xid: 1,
-            queued: Vec::new(),
-            last_sent: Instant::now(),
-            auth: Vec::new(),
-        };
-        let shared = Shared {
+    pub fn new(
+        servers: ConnectString,
+        hello: Hello,
+        security: Security,
+        on_event: OnEvent,
+    ) -> Self {
+        let shared = Mutex::new(Shared {
             state: State::Connecting,
             closing: false,
+            closes_itself: false,
+            next_xid: 1,
             pending: VecDeque::new(),
             watches: Watches::default(),
             hello,
+            auth: Vec::new(),
+            heard: Instant::now(),
             refusals: BTreeMap::new(),
             found: None,
             adopted: None,
-        };
-        Self { outgoing: Mutex::new(outgoing), shared: Mutex::new(shared), servers, security }
+        });
+        Self { outgoing: Mutex::new(Outgoing::new()), shared, servers, security, on_event }
     }
 
     pub(super) fn adopt(&self, connection: Connection) {
@@ -207,66 +200,82 @@ impl Session {
         f(&mut lock(&self.shared).watches)
     }
 
+    /// Calls the application. As in Java, its failure does not end the session; the panic hook has
+    /// reported it.
+    pub fn notify(&self, event: WatchedEvent) {
+        let _ = catch_unwind(AssertUnwindSafe(|| (self.on_event)(event)));
+    }
+
     /// Sends a request, or queues it while there is no connection.
-    pub fn submit(&self, op: i32, watch: Option<Wish>, body: impl FnOnce(&mut Vec<u8>)) -> Ticket {
+    pub(super) fn submit(
+        &self,
+        op: i32,
+        change: Option<WatchChange>,
+        body: impl FnOnce(&mut Vec<u8>),
+    ) -> Ticket {
         let (reply, receiver) = bounded(1);
+        // The caller's code runs before the locks are taken, so the xid is filled in later.
+        let mut frame = Vec::with_capacity(128);
+        put_request(&mut frame, 0, op, body);
         let mut outgoing = lock(&self.outgoing);
-        let id = outgoing.next_xid;
-        outgoing.next_xid = if id == i32::MAX { 1 } else { id + 1 };
-        let pending = Pending { xid: id, watch, reply };
         let mut shared = lock(&self.shared);
-        match shared.state {
-            State::Closed => {
-                pending.finish(failed(ErrorCode::SessionExpired.code()));
-                return Ticket(receiver);
-            }
-            State::AuthFailed => {
-                pending.finish(failed(ErrorCode::AuthFailed.code()));
-                return Ticket(receiver);
-            }
-            _ => shared.pending.push_back(pending),
+        if !shared.state.is_alive() {
+            let _ = reply.send(failed(shared.state));
+            return Ticket(receiver);
         }
+        let xid = shared.next_xid;
+        shared.next_xid = xid.checked_add(1).unwrap_or(1);
+        shared.pending.push_back(Pending { xid, change, reply });
         drop(shared);
-        let mut frame = Vec::new();
-        put_request(&mut frame, id, op, body);
-        outgoing.send(&frame);
+        frame[4..8].copy_from_slice(&xid.to_be_bytes());
+        outgoing.send(frame);
         Ticket(receiver)
     }
 
     /// Adds credentials to this and every later connection.
     pub fn add_auth(&self, packet: AuthPacket) {
         let mut outgoing = lock(&self.outgoing);
-        if let Some(stream) = &outgoing.stream {
+        if let Some(stream) = outgoing.stream() {
             cleartext::check(stream, Secret::Password);
-            outgoing.send(&auth_frame(&packet));
+            outgoing.send(auth_frame(&packet));
         }
-        outgoing.auth.push(packet);
+        lock(&self.shared).auth.push(packet);
     }
 
-    /// From now on a lost connection is not replaced.
-    pub fn begin_close(&self) {
-        lock(&self.shared).closing = true;
+    /// From now on a lost connection is not replaced. Returns whether this call ends the session.
+    pub fn begin_close(&self) -> bool {
+        let mut shared = lock(&self.shared);
+        !std::mem::replace(&mut shared.closing, true) && shared.state.is_alive()
     }
 
-    /// Ends the connection and the session's thread.
-    pub fn stop(&self) {
-        let mut outgoing = lock(&self.outgoing);
-        outgoing.stopped = true;
-        lock(&self.shared).closing = true;
-        if let Some(stream) = outgoing.stream.take() {
-            stream.shut_down();
+    /// Leaves the rest of a close to the session's thread, once the server has hung up.
+    pub fn close_after_callback(&self) {
+        lock(&self.shared).closes_itself = true;
+    }
+
+    /// Ends the connection and the session's thread. Returns the previous state.
+    pub fn stop(&self) -> State {
+        self.begin_close();
+        self.lost(State::Closed)
+    }
+
+    /// The thread's life: until closed, expired or refused.
+    pub fn run(&self) {
+        self.keep_connected();
+        if lock(&self.shared).closes_itself {
+            self.stop();
+            self.notify(WatchedEvent::of(KeeperState::Closed));
         }
     }
 
-    /// The thread's life: until closed, expired or refused. What waits for a connection fails when
-    /// every server has been tried in vain.
-    pub fn run(&self, on_event: &dyn Fn(WatchedEvent)) {
-        let servers = &self.servers.servers;
-        // The clients of an ensemble spread over its servers.
-        let first = RandomState::new().build_hasher().finish() as usize % servers.len();
+    /// What waits for a connection fails when every server has been tried in vain.
+    fn keep_connected(&self) {
+        // Each client has its own order, so that those of a lost server spread over the others.
+        let (mut servers, order) = (self.servers.servers.clone(), RandomState::new());
+        servers.sort_by_cached_key(|server| order.hash_one(server));
         let mut backoff = Backoff::new(PAUSES[0], PAUSES[1]);
-        let (mut tried, mut refused, mut lost_at) = (0, 0, None);
-        for server in servers.iter().cycle().skip(first) {
+        let (mut tried, mut refused) = (0, 0);
+        for server in servers.iter().cycle() {
             if lock(&self.shared).closing {
                 break;
             }
@@ -274,115 +283,126 @@ impl Session {
             let found = lock(&self.shared).found.take();
             let server = found.as_ref().unwrap_or(server);
             match self.connect(server) {
+                Ok(connection) if connection.hello().timeout <= 0 => {
+                    return self.end(KeeperState::Expired);
+                }
                 Ok(connection) => {
                     let began = Instant::now();
                     lock(&self.shared).refusals.clear();
                     let is_read_only = connection.hello().read_only == Some(true);
-                    let live = || self.welcome(connection, on_event);
-                    let goes_on =
-                        if is_read_only { self.look_beside(server, live) } else { live() };
-                    if !goes_on {
-                        break;
+                    let live = || self.welcome(connection);
+                    if is_read_only {
+                        self.look_beside(server, live)
+                    } else {
+                        live()
+                    }
+                    if !self.state().is_alive() {
+                        return;
                     }
                     refused = 0;
-                    lost_at = Some(Instant::now());
                     if backoff.lost_after(began.elapsed()) {
                         tried = 0;
                     }
                 }
                 Err(e) => {
+                    let is_rejected = Rejection::is(&e);
                     lock(&self.shared).refusals.insert(server.clone(), Arc::new(e));
                     refused += 1;
-                    if lost_at.is_some_and(|at| self.must_have_expired(at)) {
-                        on_event(WatchedEvent::of(KeeperState::Expired));
-                        break;
+                    if is_rejected {
+                        return self.end(KeeperState::AuthFailed);
+                    }
+                    if self.must_have_expired() {
+                        return self.end(KeeperState::Expired);
                     }
                 }
             }
             if refused == servers.len() {
                 refused = 0;
-                self.lost(State::Connecting, CONNECTION_LOSS);
+                self.lost(State::Connecting);
             }
             if tried == servers.len() {
                 tried = 0;
                 thread::sleep(backoff.pause());
             }
         }
-        if self.state() != State::AuthFailed {
-            self.lost(State::Closed, ErrorCode::SessionExpired.code());
+    }
+
+    /// Gives the session up, and tells the application unless that has closed it.
+    fn end(&self, reason: KeeperState) {
+        let is_rejected = reason == KeeperState::AuthFailed;
+        let is_news = self.begin_close();
+        self.lost(if is_rejected { State::AuthFailed } else { State::Closed });
+        if is_news {
+            self.notify(WatchedEvent::of(reason));
         }
     }
 
-    /// Whether no server can have the session any more, which was lost then. Apache's client allows
-    /// a third more than the time-out, too.
-    fn must_have_expired(&self, lost_at: Instant) -> bool {
-        let Hello { session_id, timeout_ms, .. } = lock(&self.shared).hello;
-        session_id != 0 && lost_at.elapsed() > Duration::from_millis(timeout_ms as u64 * 4 / 3)
+    /// Whether no server can have the session any more. Apache's client allows a third more than
+    /// the timeout, too.
+    fn must_have_expired(&self) -> bool {
+        let Shared { hello, heard, .. } = &*lock(&self.shared);
+        hello.session_id != 0
+            && heard.elapsed() > Duration::from_millis(hello.timeout_ms as u64 * 4 / 3)
     }
 
     fn connect(&self, server: &str) -> io::Result<Connection> {
-        if let Some(connection) = lock(&self.shared).adopted.take() {
+        let adopted = lock(&self.shared).adopted.take();
+        if let Some(connection) = adopted {
+            self.remember(connection.hello());
             return Ok(connection);
         }
         let hello = lock(&self.shared).hello.clone();
         let share = hello.timeout_ms as u64 / self.servers.servers.len() as u64;
         let patience = Duration::from_millis(share.max(1));
-        let stream = self.security.connect(server, patience)?;
-        let mut connection = Connection::begun(stream, &hello)?;
+        let begin = |stream| Connection::begun(stream, &hello);
+        let mut connection =
+            self.security.connect_and(server, Order::Random, patience, &|_| {}, begin)?;
         if connection.hello().timeout > 0 {
+            // Before the login: if that fails, the next attempt resumes this session.
+            self.remember(connection.hello());
+            connection.set_timeout(patience)?;
             self.security.log_in(&mut connection, server)?;
         }
         Ok(connection)
     }
 
-    /// Lives through one connection. `false`: the session is over.
-    pub(super) fn welcome(&self, connection: Connection, on_event: &dyn Fn(WatchedEvent)) -> bool {
-        let granted = connection.hello().clone();
-        let state = match (granted.timeout > 0, granted.read_only) {
-            (false, _) => State::Closed,
-            (true, Some(true)) => State::ConnectedReadOnly,
-            (true, _) => State::Connected,
-        };
+    /// Keeps what a server has granted. The password may differ in each response.
+    fn remember(&self, granted: &ConnectResponse) {
         let mut shared = lock(&self.shared);
-        if shared.closing {
-            return false;
-        }
-        shared.state = state;
-        if state == State::Closed {
-            drop(shared);
-            self.lost(State::Closed, ErrorCode::SessionExpired.code());
-            on_event(WatchedEvent::of(KeeperState::Expired));
-            return false;
-        }
         // Others do not know the session that a read-only server makes, and would call it expired.
-        if state == State::Connected || granted.session_id == shared.hello.session_id {
+        if granted.read_only != Some(true) || granted.session_id == shared.hello.session_id {
             shared.hello.session_id = granted.session_id;
             shared.hello.passwd = granted.passwd;
         }
         shared.hello.timeout_ms = granted.timeout;
+        shared.heard = Instant::now();
+    }
+
+    /// Lives through one connection.
+    pub(super) fn welcome(&self, connection: Connection) {
+        let timeout = Duration::from_millis(connection.hello().timeout as u64);
+        let (state, event) = match connection.hello().read_only {
+            Some(true) => (State::ConnectedReadOnly, KeeperState::ConnectedReadOnly),
+            _ => (State::Connected, KeeperState::SyncConnected),
+        };
+        let mut shared = lock(&self.shared);
+        if shared.closing {
+            return;
+        }
+        shared.state = state;
         drop(shared);
-        on_event(WatchedEvent::of(match state {
-            State::ConnectedReadOnly => KeeperState::ConnectedReadOnly,
-            _ => KeeperState::SyncConnected,
-        }));
-        let served = self
-            .attach(connection.into_stream(), granted.timeout)
-            .and_then(|stream| self.serve(&stream, granted.timeout, on_event));
-        if let Err(e) = served {
+        self.notify(WatchedEvent::of(event));
+        let stream = Arc::new(connection.into_stream());
+        if let Err(e) = self.attach(&stream).and_then(|()| self.serve(&stream, timeout)) {
             log::debug!("Connection lost: {e}");
         }
-        lock(&self.outgoing).stream = None;
-        if self.state() == State::AuthFailed {
-            self.lost(State::AuthFailed, ErrorCode::AuthFailed.code());
-            on_event(WatchedEvent::of(KeeperState::AuthFailed));
-            return false;
-        }
+        // The callback may take a while, and nothing more may reach the server.
+        stream.shut_down();
         // Before the state changes: nobody waits for a thread that is connecting to say something.
         if !lock(&self.shared).closing {
-            on_event(WatchedEvent::of(KeeperState::Disconnected));
+            self.notify(WatchedEvent::of(KeeperState::Disconnected));
         }
-        self.lost(State::Connecting, CONNECTION_LOSS);
-        true
+        self.lost(State::Connecting);
     }
 
     /// Looks for a server that takes writes while this one is served by one that does not; ends
@@ -391,18 +411,16 @@ impl Session {
         let (living, is_over) = bounded::<()>(0);
         let mut backoff = Backoff::new(LOOKS[0], LOOKS[1]);
         let look = move || {
-            let others = self.servers.servers.iter().filter(|other| *other != server);
+            // Another address of this server's name may take writes, too.
+            let has_more = resolve(server).is_ok_and(|addresses| addresses.len() > 1);
+            let others = self.servers.servers.iter().filter(|other| has_more || *other != server);
             for other in others.cycle() {
                 if is_over.recv_timeout(backoff.pause()) != Err(RecvTimeoutError::Timeout) {
                     break;
                 }
-                if self
-                    .security
-                    .ask(other, b"isro", LOOK_PATIENCE)
-                    .is_ok_and(|answer| answer == b"rw")
-                {
+                if self.takes_writes(other) {
                     lock(&self.shared).found = Some(other.clone());
-                    if let Some(stream) = &lock(&self.outgoing).stream {
+                    if let Some(stream) = lock(&self.outgoing).stream() {
                         stream.shut_down();
                     }
                     break;
@@ -418,95 +436,103 @@ impl Session {
         })
     }
 
-    /// Sends credentials, watches and what has been waiting; gives the stream to read from.
-    fn attach(&self, stream: Stream, timeout: i32) -> io::Result<Arc<Stream>> {
-        // Often enough to ping after a third of the time-out.
-        let sixth = Duration::from_millis(timeout.max(6) as u64 / 6);
-        stream.set_read_timeout(sixth)?;
-        // Who takes nothing is given up like who says nothing; the lock is held meanwhile.
-        stream.set_write_timeout(sixth * 4)?;
+    fn takes_writes(&self, server: &str) -> bool {
+        let ask = |stream: Stream| {
+            let mut answer = [0; 2];
+            (&stream).write_all(b"isro")?;
+            (&stream).read_exact(&mut answer)?;
+            if &answer == b"rw" { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+        };
+        self.security.connect_and(server, Order::Random, LOOK_PATIENCE, &|_| {}, ask).is_ok()
+    }
+
+    /// Sends credentials, watches and what has been waiting.
+    fn attach(&self, stream: &Arc<Stream>) -> io::Result<()> {
         let mut outgoing = lock(&self.outgoing);
+        let shared = lock(&self.shared);
         // Closing is no reason: what waits may be the request to close the session.
-        if outgoing.stopped {
+        if !shared.state.is_alive() {
             return Err(io::ErrorKind::NotConnected.into());
         }
-        if !outgoing.auth.is_empty() {
-            cleartext::check(&stream, Secret::Password);
+        if !shared.auth.is_empty() {
+            cleartext::check(stream, Secret::Password);
         }
-        let mut first: Vec<u8> = outgoing.auth.iter().flat_map(auth_frame).collect();
-        let shared = lock(&self.shared);
+        let mut first: Vec<u8> = shared.auth.iter().flat_map(auth_frame).collect();
         for request in shared.watches.to_requests(shared.hello.last_zxid_seen) {
-            put_request(&mut first, xid::SET_WATCHES, code::SET_WATCHES2, |b| request.write(b));
+            put_set_watches(&mut first, &request);
         }
         drop(shared);
-        first.append(&mut outgoing.queued);
-        let stream = Arc::new(stream);
-        outgoing.stream = Some(Arc::clone(&stream));
-        outgoing.send(&first);
-        Ok(stream)
+        outgoing.attach(Arc::clone(stream), first);
+        Ok(())
     }
 
-    /// Reads until the connection ends, pinging meanwhile.
-    fn serve(
-        &self,
-        stream: &Stream,
-        timeout: i32,
-        on_event: &dyn Fn(WatchedEvent),
-    ) -> io::Result<()> {
-        let third = Duration::from_millis(timeout as u64 / 3);
+    /// Until the connection ends: reads, pings, and writes what the socket had no room for.
+    fn serve(&self, stream: &Stream, timeout: Duration) -> io::Result<()> {
+        let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1));
+        stream.register(poll.registry(), Token(0), Interest::READABLE | Interest::WRITABLE)?;
         let (mut bytes, mut buf) = (Vec::new(), vec![0; 64 << 10]);
-        let mut heard = Instant::now();
+        let mut heard = lock(&self.shared).heard;
+        let mut is_closed = false;
         loop {
-            match stream.read_interruptibly(&mut buf) {
-                Ok(0) => return Ok(()),
-                Ok(n) => {
-                    heard = Instant::now();
-                    bytes.extend_from_slice(&buf[..n]);
-                    self.packets(&mut bytes, on_event)?;
-                }
-                Err(e) if is_timeout(&e) => {}
-                Err(e) => return Err(e),
+            let (count, is_drained) = stream.read_now(&mut buf)?;
+            if count > 0 {
+                heard = Instant::now();
+                lock(&self.shared).heard = heard;
+                bytes.extend_from_slice(&buf[..count]);
+                self.packets(&mut bytes)?;
             }
-            self.ping_after(third);
+            let next_ping = self.flush_and_ping(timeout / 3);
             // After the ping, also when this thread has slept through both: so the session lives on
             // while it looks for another server.
-            if heard.elapsed() >= third * 2 {
+            let (now, deadline) = (Instant::now(), heard + timeout * 2 / 3);
+            if now >= deadline {
                 return Err(io::ErrorKind::TimedOut.into());
+            }
+            // The end of the stream causes no further event if it has arrived with the last bytes.
+            if is_drained && !(is_closed && count > 0) {
+                let patience = deadline.min(next_ping).saturating_duration_since(now);
+                match poll.poll(&mut events, Some(patience)) {
+                    Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
+                    _ => is_closed |= events.iter().any(|event| event.is_read_closed()),
+                }
             }
         }
     }
 
-    /// Unless something else was sent meanwhile.
-    fn ping_after(&self, silence: Duration) {
+    /// Pings if nothing was sent for `silence`. Returns when the next ping may be due.
+    fn flush_and_ping(&self, silence: Duration) -> Instant {
         let mut outgoing = lock(&self.outgoing);
-        if outgoing.last_sent.elapsed() >= silence {
+        outgoing.flush();
+        if outgoing.last_sent().elapsed() >= silence {
             let mut ping = Vec::new();
             put_request(&mut ping, xid::PING, code::PING, |_| {});
-            outgoing.send(&ping);
+            outgoing.send(ping);
         }
+        outgoing.last_sent() + silence
     }
 
     /// Handles every complete packet and leaves the beginning of the next.
-    fn packets(&self, bytes: &mut Vec<u8>, on_event: &dyn Fn(WatchedEvent)) -> io::Result<()> {
+    fn packets(&self, bytes: &mut Vec<u8>) -> io::Result<()> {
         let mut at = 0;
         while let Some(len) = bytes[at..].first_chunk::<4>() {
-            let len = u32::from_be_bytes(*len) as usize;
+            let len = frame_len(*len).inspect_err(|e| log::warn!("{e}"))?;
             let Some(packet) = bytes.get(at + 4..at + 4 + len) else { break };
-            self.packet(packet, on_event)?;
+            self.packet(packet)?;
             at += 4 + len;
         }
         bytes.drain(..at);
         Ok(())
     }
 
-    fn packet(&self, packet: &[u8], on_event: &dyn Fn(WatchedEvent)) -> io::Result<()> {
+    fn packet(&self, packet: &[u8]) -> io::Result<()> {
         let mut reader = Reader::new(packet);
         let header: ReplyHeader = reader.record().map_err(invalid)?;
         let mut shared = lock(&self.shared);
         match header.xid {
             xid::PING | xid::SET_WATCHES => {}
             xid::AUTH if header.err != 0 => {
-                shared.state = State::AuthFailed;
+                drop(shared);
+                self.end(KeeperState::AuthFailed);
                 return Err(invalid("authentication failed"));
             }
             xid::AUTH => {}
@@ -514,7 +540,7 @@ impl Session {
                 let event: WatcherEvent = reader.record().map_err(invalid)?;
                 shared.watches.fired(event.kind, &event.path);
                 drop(shared);
-                on_event(WatchedEvent {
+                self.notify(WatchedEvent {
                     kind: event.kind,
                     state: KeeperState::SyncConnected,
                     path: Some(self.servers.to_client(&event.path).to_owned()),
@@ -532,31 +558,72 @@ impl Session {
                 if header.zxid > 0 {
                     shared.hello.last_zxid_seen = header.zxid;
                 }
-                if let Some(wish) = pending.watch.clone() {
-                    shared.watches.answered(wish, header.err);
-                }
                 drop(shared);
                 let (err, zxid, body) = (header.err, header.zxid, reader.rest().to_vec());
-                pending.finish(Reply { err, zxid, body });
+                self.finish(pending, Reply { err, zxid, body });
             }
         }
         Ok(())
     }
 
-    /// Fails everything under way.
-    fn lost(&self, state: State, err: i32) {
-        let mut outgoing = lock(&self.outgoing);
-        outgoing.queued.clear();
-        let mut shared = lock(&self.shared);
-        shared.state = state;
-        for pending in shared.pending.drain(..) {
-            pending.finish(failed(err));
+    /// Changes the watches in the order of the replies, as the server has, and wakes the caller.
+    fn finish(&self, pending: Pending, reply: Reply) {
+        match pending.change {
+            Some(WatchChange::Add(wish)) => self.with_watches(|it| it.answered(wish, reply.err)),
+            Some(WatchChange::Remove { path, which, local }) if local || reply.err == 0 => {
+                let is_lost = [CONNECTION_LOSS, ErrorCode::SessionExpired.code()];
+                let state = match is_lost.contains(&reply.err) {
+                    true => KeeperState::Disconnected,
+                    false => KeeperState::SyncConnected,
+                };
+                for kind in self.with_watches(|it| it.remove(which, &path)) {
+                    let path = Some(self.servers.to_client(&path).to_owned());
+                    self.notify(WatchedEvent { kind: kind as i32, state, path, zxid: -1 });
+                }
+            }
+            _ => {}
         }
+        // The caller may have stopped waiting.
+        let _ = pending.reply.send(reply);
+    }
+
+    /// Ends the connection and fails everything under way. A session that is over stays so. Returns
+    /// the previous state.
+    fn lost(&self, state: State) -> State {
+        let mut outgoing = lock(&self.outgoing);
+        outgoing.reset();
+        let mut shared = lock(&self.shared);
+        let previous = shared.state;
+        if previous.is_alive() {
+            shared.state = state;
+        }
+        let pending = std::mem::take(&mut shared.pending);
+        drop((shared, outgoing));
+        pending.into_iter().for_each(|pending| self.finish(pending, failed(state)));
+        previous
     }
 }
 
-fn failed(err: i32) -> Reply {
+/// The reply to a request that a session in this state cannot complete.
+fn failed(state: State) -> Reply {
+    let err = match state {
+        State::Closed => ErrorCode::SessionExpired.code(),
+        State::AuthFailed => ErrorCode::AuthFailed.code(),
+        _ => CONNECTION_LOSS,
+    };
     Reply { err, ..Reply::default() }
+}
+
+/// Uses setWatches2 only for persistent watches, because ZooKeeper 3.5 has neither.
+fn put_set_watches(out: &mut Vec<u8>, request: &SetWatches2) {
+    if request.persistent.is_empty() && request.persistent_recursive.is_empty() {
+        put_request(out, xid::SET_WATCHES, code::SET_WATCHES, |body| {
+            request.relative_zxid.write(body);
+            [&request.data, &request.exist, &request.child].iter().for_each(|it| it.write(body));
+        });
+    } else {
+        put_request(out, xid::SET_WATCHES, code::SET_WATCHES2, |body| request.write(body));
+    }
 }
 
 fn auth_frame(packet: &AuthPacket) -> Vec<u8> {

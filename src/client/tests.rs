@@ -14,10 +14,11 @@ use super::*;
 use crate::transport::stream::{Stream, fake_tls};
 use crate::wire::op::xid;
 use crate::wire::proto::{
-    ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, SetWatches2,
-    WatcherEvent,
+    ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, WatcherEvent,
 };
 use crate::wire::{ErrorCode, Put, Reader, Record, Stat};
+
+mod failures;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -105,9 +106,10 @@ fn a_lost_connection_is_replaced_with_its_watches() {
         assert_eq!(hello.passwd.as_deref(), Some(&[7; 16][..]));
         peer.grant(5, 20_000);
         let (header, body) = peer.receive();
-        assert_eq!((header.xid, header.op), (xid::SET_WATCHES, code::SET_WATCHES2));
-        let set: SetWatches2 = Reader::new(&body).record().unwrap();
-        assert_eq!((set.relative_zxid, set.data), (9, vec!["/app/a".to_owned()]));
+        // ZooKeeper 3.5 has no setWatches2.
+        assert_eq!((header.xid, header.op), (xid::SET_WATCHES, code::SET_WATCHES));
+        let lists = [vec!["/app/a".to_owned()], vec![], vec![]].map(|list| list.to_bytes());
+        assert_eq!(body, [9i64.to_bytes(), lists.concat()].concat());
         peer.reply(xid::SET_WATCHES, 9, 0, &Vec::<i32>::new());
         let event = WatcherEvent { kind: 3, state: 3, path: "/app/a".into() };
         peer.reply(xid::NOTIFICATION, 10, 0, &event);
@@ -133,10 +135,10 @@ fn a_session_may_have_more_than_a_socket() {
     peer.grant(5, 20_000);
     let connection = Connection::welcomed(near).unwrap();
     let servers = ConnectString::parse("localhost").unwrap();
-    let session = Session::new(servers, Hello::new(30_000), Security::default());
+    let session = Session::new(servers, Hello::new(30_000), Security::default(), Box::new(|_| {}));
     let sent = vec![7; 24 << 20];
     thread::scope(|scope| {
-        scope.spawn(|| session.welcome(connection, &|_| {}));
+        scope.spawn(|| session.welcome(connection));
         let answer = scope.spawn(|| {
             let put = |body: &mut Vec<u8>| body.extend_from_slice(&sent);
             session.submit(code::SET_DATA, None, put).wait()

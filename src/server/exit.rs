@@ -4,11 +4,11 @@
 
 use std::fmt::Display;
 use std::panic;
-use std::process;
 use std::thread;
 use std::time::Duration;
 
 use super::logging;
+use crate::base::sys;
 use crate::storage::StorageError;
 
 pub const UNEXPECTED_ERROR: u8 = 1;
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Ends the process on the spot.
 pub fn with(code: u8) -> ! {
     logging::flush(PATIENCE);
-    process::exit(i32::from(code));
+    sys::exit(code)
 }
 
 /// The disk failed.
@@ -93,7 +93,7 @@ mod tests {
         if std::env::var_os(ALONE).is_some() {
             act();
             thread::sleep(Duration::from_secs(60));
-            process::exit(0);
+            sys::exit(0);
         }
         let test = format!("server::exit::tests::{test}");
         let mut itself = Command::new(std::env::current_exe().unwrap());

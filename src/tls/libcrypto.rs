@@ -1,40 +1,12 @@
 //! Safe wrappers for the parts of AWS-LC that `aws-lc-rs` does not expose: certification path
-//! validation (RFC 5280) and the ciphers of keystores. Also a guard for its clean-up at exit.
+//! validation (RFC 5280) and the ciphers of keystores.
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, c_int, c_long, c_uint, c_ulong};
 use std::fmt;
 use std::ptr::{self, NonNull};
-use std::sync::Once;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aws_lc_sys as sys;
-
-/// Keeps the exit code if another thread begins a handshake while the process exits. AWS-LC has
-/// then erased its random number generators, and means to block a thread that asks for its first
-/// one. With glibc it aborts instead, so this blocks the thread when it raises that signal.
-pub(super) fn guard_exit() {
-    static REGISTERED: Once = Once::new();
-    static EXITING_THREAD: AtomicUsize = AtomicUsize::new(0);
-
-    fn this_thread() -> usize {
-        // SAFETY: it has no preconditions, also in a signal handler.
-        unsafe { libc::pthread_self() as usize }
-    }
-    extern "C" fn on_abort(_: c_int) {
-        while this_thread() != EXITING_THREAD.load(Ordering::SeqCst) {
-            // SAFETY: as above.
-            unsafe { libc::pause() };
-        }
-    }
-    extern "C" fn on_exit() {
-        EXITING_THREAD.store(this_thread(), Ordering::SeqCst);
-        // SAFETY: the handler has the right type, and calls only what a handler may.
-        unsafe { libc::signal(libc::SIGABRT, on_abort as *const () as libc::sighandler_t) };
-    }
-    // SAFETY: the function is static. It runs before the destructors of libraries.
-    REGISTERED.call_once(|| _ = unsafe { libc::atexit(on_exit) });
-}
 
 /// An object that the library has allocated, and the function that frees it.
 #[derive(Debug)]

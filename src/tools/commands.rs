@@ -29,6 +29,7 @@ mod znodes;
 use std::process::ExitCode;
 
 use crate::admin::Json;
+use crate::base::sys;
 use crate::cli::program::{
     Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, LeadingOptions, OPERATOR_TOPIC,
     Subcommand, UsageError,
@@ -169,8 +170,14 @@ the options that all operator commands share.",
     ..Subcommand::DEFAULT
 };
 
-/// Runs the program with the arguments that follow its name.
-pub fn main(arguments: &[String]) -> ExitCode {
+/// Runs the program with the arguments that follow its name, and exits.
+pub fn main(arguments: &[String]) -> ! {
+    let code = run_and_flush(arguments);
+    // `ExitCode` does not reveal its number.
+    sys::exit((0..=u8::MAX).find(|number| ExitCode::from(*number) == code).unwrap_or(1))
+}
+
+fn run_and_flush(arguments: &[String]) -> ExitCode {
     let code = dispatch(arguments);
     let Some(error) = cli::print::finish() else { return code };
     err!("ironkeeper: cannot write to standard output: {error}");

@@ -11,7 +11,7 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::{env, panic, process, thread};
+use std::{env, panic, thread};
 
 use completion::complete;
 use editor::{Action, Editor};
@@ -114,7 +114,7 @@ fn restore_on_exit() -> io::Result<()> {
                 Screen::lock().resized();
             } else {
                 restore();
-                process::exit(128 + signal);
+                sys::exit(128 + signal as u8);
             }
         }
     };

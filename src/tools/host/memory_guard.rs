@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{fmt, process, thread};
+use std::{fmt, thread};
 
 use crate::admin::host;
 use crate::base::sys;
@@ -121,7 +121,7 @@ pub fn or_exit<T>(as_json: bool, work: impl FnOnce() -> T) -> T {
             false => err!("{shortage}"),
         }
         cli::print::finish();
-        process::exit(1)
+        sys::exit(1)
     };
     watch(exit, work)
 }

@@ -123,7 +123,9 @@ impl From<UsageError> for Error {
 impl From<client::Error> for Error {
     fn from(error: client::Error) -> Self {
         const AUTHENTICATION_REQUIRED: i32 = -124;
-        let client::Error::Code { code, .. } = error else { return Self::usage(error) };
+        let (client::Error::Code { code, .. } | client::Error::Multi { code, .. }) = error else {
+            return Self::usage(error);
+        };
         let is_denied = error.is(ErrorCode::NoAuth) || error.is(ErrorCode::AuthFailed);
         if code == AUTHENTICATION_REQUIRED {
             Self::denied(format!(

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use crate::client::Reply;
 use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
-use crate::client::multi::{self, OpResult};
+use crate::client::multi;
+pub(crate) use crate::client::multi::first_failure;
 use crate::wire::{ErrorCode, Record};
 
 /// The requests in flight, and their bytes. Other clients share the servers' request limit.
@@ -59,12 +60,4 @@ pub fn multi_failure(reply: &Reply) -> Option<(usize, i32)> {
         Ok(results) => first_failure(&results),
         Err(_) => Some((0, ErrorCode::MarshallingError.code())),
     }
-}
-
-/// As [`multi_failure`], for decoded results.
-pub fn first_failure(results: &[OpResult]) -> Option<(usize, i32)> {
-    results.iter().enumerate().find_map(|(index, result)| match result {
-        OpResult::Error(code) if *code != 0 => Some((index, *code)),
-        _ => None,
-    })
 }

@@ -4,7 +4,7 @@
 //! session. A frozen server therefore has no request that it could grant later. The password goes
 //! only to the winner.
 
-use std::io;
+use std::io::{self, Read, Write};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -20,9 +20,10 @@ use crate::base::backoff::Backoff;
 use crate::client::conn::{Connection, Hello, is_timeout};
 use crate::client::diagnosis::{self, Cause, NoResponse};
 use crate::client::error::{CONNECTION_LOSS, OPERATION_TIMEOUT};
-use crate::client::security::{OnStep, Security};
+use crate::client::security::{OnStep, Order, Security};
 use crate::client::{self, Client, KeeperState, Reply, Ticket, WatchedEvent};
 use crate::config::{Address, QuorumConfig};
+use crate::transport::stream::Stream;
 use crate::wire::proto::AuthPacket;
 use crate::wire::{ErrorCode, Put, Record, code};
 
@@ -38,7 +39,7 @@ const MAX_EVENTS: usize = 100_000;
 
 /// An authenticated session, which is closed when dropped.
 pub struct Session {
-    client: Option<Client>,
+    client: Client,
     /// The server that has granted it.
     pub(super) server: Address,
     timeout: Duration,
@@ -49,13 +50,13 @@ impl Deref for Session {
     type Target = Client;
 
     fn deref(&self) -> &Client {
-        self.client.as_ref().expect("only drop takes the client")
+        &self.client
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.client.take().into_iter().for_each(Client::close);
+        self.client.close();
     }
 }
 
@@ -94,7 +95,7 @@ impl Session {
         if let Login::User(Digest(digest)) = login {
             client.add_auth("digest", Some(digest.as_bytes()));
         }
-        let session = Self { client: Some(client), server, timeout, events };
+        let session = Self { client, server, timeout, events };
         session.check_access().map(|()| session)
     }
 
@@ -192,8 +193,9 @@ impl Granted {
     ) -> io::Result<Self> {
         let hello = Hello::new(timeout.as_millis() as i32);
         let mut granted = Self { connection: None, needs_login: false };
-        let stream = security.connect_in_steps(server, timeout, on_step)?;
-        let connection = Connection::begun(stream, &hello)?;
+        let begin = |stream| Connection::begun(stream, &hello);
+        let connection = security.connect_and(server, Order::Resolver, timeout, on_step, begin)?;
+        connection.set_timeout(timeout)?;
         if connection.hello().timeout <= 0 {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
@@ -218,6 +220,18 @@ const SILENT: &str = "Server not responding. Check that it is up and not paused,
     firewall blocks the port, or raise --timeout";
 const STUCK: &str = "Server is running, but has not completed a request. Its disk may have \
     stalled, or it may have no quorum. Name other members in --server, or raise --timeout";
+
+/// Succeeds if the process behind a connection responds at all.
+fn await_response(stream: Stream) -> io::Result<()> {
+    const MAX_BYTES: u64 = 1 << 20;
+    // Without the line end, an HTTP port would wait for more.
+    (&stream).write_all(b"srvr\n")?;
+    let mut response = Vec::new();
+    match (&stream).take(MAX_BYTES).read_to_end(&mut response) {
+        Err(error) if response.is_empty() => Err(error),
+        _ => Ok(()),
+    }
+}
 
 enum Failure {
     Silent(Option<NoResponse>),
@@ -252,9 +266,9 @@ impl Opener<'_> {
         let started = Instant::now();
         let security = Arc::clone(&self.security);
         let name = server.to_string();
-        // Without the line end, an HTTP port would wait for more.
-        let greet =
-            move |on_step: OnStep<'_>| security.ask_in_steps(&name, b"srvr\n", timeout, on_step);
+        let greet = move |on_step: OnStep<'_>| {
+            security.connect_and(&name, Order::Resolver, timeout, on_step, await_response)
+        };
         match self.requests.ask(server, greet) {
             Err(error) if is_timeout(&error) => {
                 return Err(Failure::Silent(NoResponse::of(&error).cloned()));

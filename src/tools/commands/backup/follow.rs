@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
-use std::{io, mem, process, thread};
+use std::{io, mem, thread};
 
 use super::status;
 use super::take::{self, Backup, Options, Step};
@@ -58,7 +58,7 @@ impl Stop {
             drop(sender);
             thread::sleep(STOP_TIMEOUT);
             progress("Backup stopped");
-            process::exit(0);
+            sys::exit(0);
         })?;
         Ok(Self(receiver))
     }

@@ -75,7 +75,7 @@ fn has_static_membership(remote: &Remote, member: &Surveyed) -> Result<bool> {
 /// permission, on Java too. The wrong version ends it before its invalid operation.
 pub(super) fn check_permission(client: &Client) -> Result<()> {
     let set = SetDataRequest { path: CONFIG_NODE.into(), data: None, version: i32::MIN };
-    match first_failure(&client.multi(vec![Op::SetData(set), never_applied()])?) {
+    match first_failure(&client.raw_multi(vec![Op::SetData(set), never_applied()])?) {
         Some((0, code)) if code != ErrorCode::BadVersion.code() => {
             Err(client::Error::new(code, CONFIG_NODE).into())
         }

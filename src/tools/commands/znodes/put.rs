@@ -231,7 +231,7 @@ impl Put {
             return Ok(Written::Replaced(Some(stat.version)));
         }
         let set = SetDataRequest { path: path.clone(), data: Some(data.into()), version };
-        let results = client.session.multi(vec![Op::SetData(set), never_applied()])?;
+        let results = client.session.raw_multi(vec![Op::SetData(set), never_applied()])?;
         check(&results, &[path]).map(|()| Written::Replaced(None))
     }
 
@@ -280,7 +280,7 @@ impl Put {
             Op::Create(CreateRequest { path: (*path).into(), data, acl, flags })
         };
         let operations = paths.iter().map(create).chain(is_dry_run.then(never_applied));
-        check(&client.session.multi(operations.collect())?, &paths)?;
+        check(&client.session.raw_multi(operations.collect())?, &paths)?;
         Ok(Written::Created(paths[0].into()))
     }
 
