@@ -1,11 +1,16 @@
 """How the shell connects to Java and IronKeeper servers, and how it explains failures."""
 
+import contextlib
+import os
+import socket
 import subprocess
+import threading
 
 import pytest
 
 from harness import client_tls, sasl, zk
 from harness.client_tls import system_properties
+from harness.prerequisites import unavailable
 from harness.sessions import accepted
 from harness.shells import our_shell, run
 
@@ -110,3 +115,36 @@ def test_status_of_a_tls_only_server(lab, authority):
     server.config |= {"clientPort": None, "clientPortAddress": None}
     result = ironkeeper("status", server.config_file())
     assert result.stdout.endswith("Client SSL: true.\nMode: standalone\n"), result
+
+
+def hang_up(listener):
+    with contextlib.suppress(OSError):
+        while True:
+            listener.accept()[0].close()
+
+
+@pytest.mark.long("frozen")
+@pytest.mark.parametrize("failure", ["closing", "frozen"])
+def test_a_name_reaches_the_address_that_serves(lab, failure):
+    if os.geteuid() != 0:
+        unavailable("root is required")
+    server = lab.server(zk.OURS, {"clientPortAddress": "127.0.0.3"})
+    server.host = "127.0.0.3"
+    server.start()
+    hosts = lab.directory / "hosts"
+    hosts.write_text("127.0.0.2 zk.test\n127.0.0.3 zk.test\n")
+    script = 'mount --bind "$0" /etc/hosts && exec "$@"'
+    program, name = (
+        ["unshare", "-m", "sh", "-c", script, hosts, zk.binary()],
+        f"zk.test:{server.port}",
+    )
+    with socket.create_server(("127.0.0.2", server.port)) as listener:
+        if failure == "closing":
+            threading.Thread(target=hang_up, args=(listener,), daemon=True).start()
+        for words in (
+            ["ls", "/", "--server", name],
+            ["cli", "-timeout", "8000", "-server", name, "ls", "/"],
+        ):
+            done = subprocess.run([*program, *words], capture_output=True, text=True, check=False)
+            assert "zookeeper" in done.stdout, done
+        listener.shutdown(socket.SHUT_RDWR)

@@ -128,7 +128,10 @@ def test_the_shell_uses_only_the_named_ticket_cache(lab, kind, realm, keytabs, m
     monkeypatch.setenv("KRB5CCNAME", str(default))
     assert f"sasl: bob@{REALM}" in run(our_shell(), server.address, "whoami").stdout
     named.unlink()
-    assert "sasl:" not in run(our_shell(), server.address, "whoami").stdout
+    ticketless = run(our_shell(), server.address, "whoami")
+    assert "sasl:" not in ticketless.stdout
+    # No server has rejected anything, so the client keeps trying.
+    assert "ConnectionLoss" in ticketless.stderr
 
 
 def test_a_learner_uses_the_named_ticket_cache(lab, only_ours, realm):
