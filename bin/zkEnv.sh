@@ -16,11 +16,15 @@ set +o posix
 
 ZOOBINDIR="${ZOOBINDIR:-/usr/bin}"
 ZOOKEEPER_PREFIX="${ZOOBINDIR}/.."
+# For the environment files: in Apache's scripts it is the directory.
+[ -d "$ZOOBIN" ] || ZOOBIN="$ZOOBINDIR"
 
 if [ $# -gt 1 ] && [ "$1" = "--config" ]; then
   ZOOCFGDIR="$2"
   shift 2
 fi
+ZOO_ARGUMENTS=("$@")
+ZOO_SHELL_OPTIONS=":$SHELLOPTS:"
 
 ZOO_ADOPTED=""
 if [ -z "$ZOOCFGDIR" ]; then
@@ -163,6 +167,14 @@ locate_config() {
   esac
 }
 
+# Turns off the strict modes that an environment file has turned on, which are meant for that file.
+reset_options() {
+  local option
+  for option in errexit nounset pipefail; do
+    [[ "${ZOO_SHELL_OPTIONS-}" = *":$option:"* ]] || set +o "$option"
+  done
+}
+
 # Runs as ZOO_ENV_WRITER, who may be unable to pass the ancestors of the configuration directory,
 # and so also gets it as descriptor 3. READER is source_code or assignments_code.
 print_environment() { # READER NAME...
@@ -174,12 +186,15 @@ print_environment() { # READER NAME...
   ulimit() {
     if [[ " $*" =~ ^( $ZOO_LIMIT)+$ ]]; then zoo_limits+=("$*"); else builtin ulimit "$@"; fi
   }
-  for zoo_file in "${@:2}"; do
+  local zoo_files=("${@:2}")
+  set -- "${ZOO_ARGUMENTS[@]}"
+  for zoo_file in "${zoo_files[@]}"; do
     zoo_dir="$ZOOCFGDIR"
     [[ "$zoo_file" != /* ]] || zoo_dir="${zoo_file%/*}" zoo_file="${zoo_file##*/}"
     [[ -d "$zoo_dir" || "$zoo_dir" != "$zoo_opened" ]] || zoo_dir=/dev/fd/3
     [[ -x "$zoo_dir" && (-r "$zoo_dir/$zoo_file" || ! -e "$zoo_dir/$zoo_file") ]] || return
     eval "$("$zoo_reader" "$zoo_dir/$zoo_file")" >&2
+    reset_options
     [ "$zoo_file" = java.env ] || locate_config
   done
   for zoo_name in $(compgen -e); do
@@ -209,7 +224,8 @@ import_environment() { # NAME...
   as_user "$user" true 2> /dev/null < /dev/null || user="" reader=assignments_code
   script="$(
     declare -p ZOOBINDIR ZOOKEEPER_PREFIX ZOO_IMPORTED ZOO_LIMIT ZOOCFGDIR ${ZOOCFG:+ZOOCFG}
-    declare -f "$reader" locate_config print_environment
+    declare -p ZOOBIN ZOO_ARGUMENTS
+    declare -f "$reader" locate_config reset_options print_environment
   ); print_environment $reader $(printf '%q ' "$@")"
   while IFS= read -r -d '' entry; do
     if [[ "$entry" =~ ^($ZOO_IMPORTED)= ]]; then
@@ -224,7 +240,7 @@ import_environment() { # NAME...
     fi
   done < <(
     close_descriptors
-    as_user "$user" bash -c "$script" 3< "$ZOOCFGDIR/." < /dev/null 2> >(cat -v >&2)
+    as_user "$user" bash -c "$script" "$0" 3< "$ZOOCFGDIR/." < /dev/null 2> >(cat -v >&2)
   )
   [ -z "$complete" ] || return 0
   echo "Error: cannot source java.env in $ZOOCFGDIR as UID ${ZOO_ENV_WRITER%:*}, who can change \
@@ -258,6 +274,7 @@ ZOO_WORKING_DIR=""
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   ZOO_ENV_WRITER="$(other_writer "$ZOOCFGDIR/"{zookeeper-env.sh,java.env})"
   [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$ZOOCFGDIR/zookeeper-env.sh")"
+  reset_options
 fi
 if [ -n "$ZOO_ENV_WRITER" ]; then
   import_environment zookeeper-env.sh java.env
@@ -278,6 +295,7 @@ else
     zoo_sourced+=("$zoo_path")
     ZOO_ENV_WRITER="$(other_writer "${zoo_sourced[@]}")"
     [ -n "$ZOO_ENV_WRITER" ] || eval "$(source_code "$zoo_path")"
+    reset_options
     [ -z "$ZOO_ENV_WRITER" ] || import_environment "$zoo_file"
   done
   for zoo_name in "${ZOO_JAVA_VARIABLES[@]}"; do

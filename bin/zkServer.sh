@@ -48,16 +48,17 @@ export ZOOCFGDIR
 ZOO_LOG_FILE="${ZOO_LOG_FILE:-zookeeper-$USER-server-$HOSTNAME.log}"
 ZOO_DAEMON_OUT="$ZOO_LOG_DIR/zookeeper-$USER-server-$HOSTNAME.out"
 
-# Sets SERVER_WORDS, the arguments of the program. The define "main" has no effect: it is there for
-# watchdogs and start scripts, which look for a process of that name (pgrep -f QuorumPeerMain).
-# After a migration it also has "java", which Kafka's stop script looks for.
+# Sets SERVER_WORDS, the arguments of the program, and their system properties in SERVER_DEFINES.
+# The main class has no effect: watchdogs and managers look for it, also as a whole argument. After
+# a migration there is also the word "java", which Kafka's stop script looks for.
 set_words() {
-  local java="${ZOO_WORKING_DIR:+java:}"
-  SERVER_WORDS=(server "-Dmain=${java}org.apache.zookeeper.server.quorum.QuorumPeerMain")
+  SERVER_DEFINES=()
   if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
-    SERVER_WORDS+=("-Dzookeeper.datadir.autocreate=false")
+    SERVER_DEFINES+=("-Dzookeeper.datadir.autocreate=false")
   fi
-  SERVER_WORDS+=("-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" "$ZOOCFG")
+  SERVER_DEFINES+=("-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE")
+  SERVER_WORDS=(server ${ZOO_WORKING_DIR:+-Dmain=java} "${SERVER_DEFINES[@]}")
+  SERVER_WORDS+=(org.apache.zookeeper.server.quorum.QuorumPeerMain "$ZOOCFG")
 }
 
 require_config() {
@@ -148,10 +149,15 @@ require_directory() { # NAME DIRECTORY
   exit 1
 }
 
+# Whether a process exists, but does not accept the signals of this user.
+is_foreign() { # PID
+  [[ "$(LC_ALL=C kill -0 "$1" 2>&1)" = *"not permitted"* ]]
+}
+
 # Whether a process runs. One that has ended may still be listed: in a container its parent may
 # never ask for it. A zombie keeps its ports and files until its last thread has exited.
 runs() { # PID
-  kill -0 "$1" 2> /dev/null &&
+  { kill -0 "$1" 2> /dev/null || is_foreign "$1"; } &&
     [ "$(grep -csE '^State:.Z|^Threads:.1$' "/proc/$1/status")" != 2 ]
 }
 
@@ -199,15 +205,27 @@ start() {
   fi
 }
 
+refuse_stop() { # REASON
+  echo "FAILED TO STOP"
+  echo "Error: $1. Run this as the server's user, or as root." >&2
+  exit 1
+}
+
 stop() {
   find_pid_file
   echo -n "Stopping zookeeper ... "
+  [[ "$(LC_ALL=C cat "$ZOOPIDFILE" 2>&1)" != *"Permission denied" ]] ||
+    refuse_stop "cannot read $ZOOPIDFILE"
   if [ ! -f "$ZOOPIDFILE" ]; then
     echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
     return
   fi
   local pid tries
   pid="$(cat "$ZOOPIDFILE")"
+  # /proc may hide the processes of other users.
+  if is_foreign "$pid" && { is_server "$pid" || [ ! -r "/proc/$pid/cmdline" ]; }; then
+    refuse_stop "process $pid, which $ZOOPIDFILE names, belongs to another user"
+  fi
   if ! is_server "$pid"; then
     # The writer of java.env may have named any file.
     as_user "$ZOO_ENV_WRITER" rm -f "$ZOOPIDFILE"
@@ -244,7 +262,7 @@ case "$1" in
     fi
     ;;
   stop)
-    require_config
+    [ -n "$ZOOPIDFILE" ] || require_config
     stop
     exit 0
     ;;
@@ -271,9 +289,9 @@ case "$1" in
     require_working_directory
     set_words
     export ZOOPIDFILE ZOO_ENV_SOURCED=1
-    [ -z "$JMXPORT" ] || SERVER_WORDS+=("-Dcom.sun.management.jmxremote.port=$JMXPORT")
+    [ -z "$JMXPORT" ] || SERVER_DEFINES+=("-Dcom.sun.management.jmxremote.port=$JMXPORT")
     # Without the words that make it look like a server.
-    exec "$IRONKEEPER" check "${SERVER_WORDS[@]:2}" "${@:3}"
+    exec "$IRONKEEPER" check "${SERVER_DEFINES[@]}" "$ZOOCFG" "${@:3}"
     ;;
   print-cmd)
     require_ironkeeper

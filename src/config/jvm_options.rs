@@ -11,6 +11,8 @@ use super::launch::CommandLine;
 use crate::base::text_file;
 
 const OPTIONS_FILE: &str = "-XX:VMOptionsFile=";
+/// `zkServer.sh` passes it for the tools that find the server by its arguments.
+const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// Options that could not be read. They may have contained a security setting.
 #[derive(Debug)]
@@ -55,7 +57,7 @@ pub(crate) fn collect(
     for argument in arguments {
         if argument.len() > 1 && argument.starts_with('-') {
             collector.vm_option("the command line", argument.clone());
-        } else {
+        } else if argument != MAIN_CLASS {
             collector.line.rest.push(argument.clone());
         }
     }

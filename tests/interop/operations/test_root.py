@@ -204,6 +204,31 @@ def test_java_env_of_another_user_gets_no_open_files_of_root(server):
     assert output == "-Dseen=a:: secret\n"
 
 
+def test_another_users_java_env_gets_the_arguments(server):
+    file = server.directory / "java.env"
+    file.write_text('set -eu\nJVMFLAGS="-Dverb=$1 -Dscript=${0##*/} -Dbin=$ZOOBIN"\n')
+    give(file)
+    done = script(server, "zkServer.sh", "print-cmd")
+    assert f"-Dverb=print-cmd -Dscript=zkServer.sh -Dbin={zk.REPO}/bin" in done.stdout, done
+
+
+@pytest.mark.parametrize("server", [0o755], indirect=True)
+def test_another_user_cannot_stop_the_server(server):
+    scripts = shutil.copytree(zk.REPO / "bin", server.directory / "bin")
+    pid_file = server.data / "zookeeper_server.pid"
+    stop = ["setpriv", f"--reuid={OTHER}", f"--regid={OTHER}", "--clear-groups"]
+    stop += ["env", f"ZOOPIDFILE={pid_file}", scripts / "zkServer.sh", "stop"]
+    try:
+        assert "STARTED" in script(server, "zkServer.sh", "start").stdout
+        for mode, reason in [(0o777, "belongs to another user"), (0o700, "cannot read")]:
+            server.data.chmod(mode)
+            done = subprocess.run(stop, capture_output=True, text=True, check=False)
+            assert (done.returncode, pid_file.exists()) == (1, True), done
+            assert "FAILED TO STOP" in done.stdout and reason in done.stderr
+    finally:
+        assert "STOPPED" in script(server, "zkServer.sh", "stop").stdout
+
+
 @pytest.mark.parametrize("server", [0o755], indirect=True)
 def test_a_start_does_not_run_java_env_as_root(server):
     file = server.directory / "java.env"
