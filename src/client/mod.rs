@@ -124,6 +124,12 @@ impl Client {
         self.diagnose().iter().map(|(server, cause)| format!("{server}: {cause}")).collect()
     }
 
+    /// Waits until the client has connected or tried every server. It sends no request, for which
+    /// a server that requires authentication would close the session.
+    pub(crate) fn await_first_attempt(&self, patience: Duration) {
+        self.session.await_first_attempt(patience);
+    }
+
     pub(crate) fn diagnose(&self) -> Vec<(String, diagnosis::Cause)> {
         self.session.explain_refusals()
     }

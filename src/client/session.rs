@@ -123,6 +123,8 @@ struct Shared {
     found: Option<String>,
     /// The first connection, if the caller has made it.
     adopted: Option<Connection>,
+    /// Dropped when the first connection is reported, or every server has failed.
+    unsettled: Option<Sender<()>>,
 }
 
 /// What the caller's threads and the session's thread share. Locks: `outgoing` before `shared`.
@@ -132,6 +134,7 @@ pub struct Session {
     servers: ConnectString,
     security: Security,
     on_event: OnEvent,
+    settled: Receiver<()>,
 }
 
 pub(super) type OnEvent = Box<dyn Fn(WatchedEvent) + Send + Sync>;
@@ -148,6 +151,7 @@ impl Session {
         security: Security,
         on_event: OnEvent,
     ) -> Self {
+        let (unsettled, settled) = bounded(0);
         let shared = Mutex::new(Shared {
             state: State::Connecting,
             closing: false,
@@ -161,12 +165,17 @@ impl Session {
             refusals: BTreeMap::new(),
             found: None,
             adopted: None,
+            unsettled: Some(unsettled),
         });
-        Self { outgoing: Mutex::new(Outgoing::new()), shared, servers, security, on_event }
+        Self { outgoing: Mutex::new(Outgoing::new()), shared, servers, security, on_event, settled }
     }
 
     pub(super) fn adopt(&self, connection: Connection) {
         lock(&self.shared).adopted = Some(connection);
+    }
+
+    pub fn await_first_attempt(&self, patience: Duration) {
+        let _ = self.settled.recv_timeout(patience);
     }
 
     pub fn servers(&self) -> &ConnectString {
@@ -392,6 +401,7 @@ impl Session {
         shared.state = state;
         drop(shared);
         self.notify(WatchedEvent::of(event));
+        lock(&self.shared).unsettled = None;
         let stream = Arc::new(connection.into_stream());
         if let Err(e) = self.attach(&stream).and_then(|()| self.serve(&stream, timeout)) {
             log::debug!("Connection lost: {e}");
@@ -597,6 +607,7 @@ impl Session {
         if previous.is_alive() {
             shared.state = state;
         }
+        shared.unsettled = None;
         let pending = std::mem::take(&mut shared.pending);
         drop((shared, outgoing));
         pending.into_iter().for_each(|pending| self.finish(pending, failed(state)));

@@ -10,6 +10,7 @@ import pytest
 
 from harness import ensembles, javatools, tree, zk
 from harness.prerequisites import unavailable
+from harness.shells import WATCHER, without_prompts
 from harness.transports import PLAINTEXT
 
 FLAGS = [*tree.FLAGS, "-Dzookeeper.enforceQuota=true"]
@@ -158,7 +159,7 @@ def test_shell_session(lab, kind, transport):
             standard_input=SHELL_LINES, errors_too=True, options=transport.jvm_options(),
         )  # fmt: skip
         # The watcher's thread prints when it likes.
-        return sorted_identities(WATCHER.sub("", text))
+        return sorted_identities(without_prompts(WATCHER.sub("", text)))
 
     assert_same_transcript(lab, kind, program, transport)
 
@@ -187,10 +188,6 @@ def our_shell(server, *words, typed=None):
     return run.stdout + "\n".join(["-- errors:", *errors, f"-- exit code {run.returncode}\n"])
 
 
-# Printed by another thread: between the two parts there may be a command's output.
-WATCHER = re.compile(r"\n(?:WATCHER::|WatchedEvent .*)\n")
-
-
 def test_our_shell_prints_what_java_s_does(lab):
     """Both shells, each on a fresh Java server."""
     if not zk.binary().exists():
@@ -207,7 +204,7 @@ def test_our_shell_prints_what_java_s_does(lab):
             SHELL, "-server", servers[0].address, *words, check=False, errors_too=True
         )
         ours += our_shell(servers[1], *words)
-    java, ours = (normalised(WATCHER.sub("", text)) for text in (java, ours))
+    java, ours = (normalised(without_prompts(WATCHER.sub("", text))) for text in (java, ours))
     difference = list(difflib.unified_diff(java, ours, "Java", "ours", n=3, lineterm=""))
     assert not difference, "\n".join(difference[:80])
 

@@ -6,6 +6,11 @@ import subprocess
 
 from harness import zk
 
+# JLine's warning, whenever it has no terminal.
+NO_TERMINAL = re.compile(r"(?m)^.* org\.jline\.utils\.Log .*\nWARNING: .* dumb terminal .*\n")
+# Another thread prints these, also in the middle of a line.
+WATCHER = re.compile(r"\n(?:WATCHER::|WatchedEvent .*)\n")
+
 
 def java_shell():
     return [*zk.java(), "org.apache.zookeeper.ZooKeeperMain"]
@@ -28,13 +33,22 @@ def events(text):
     found = sorted(re.findall(r"WatchedEvent .*", text))
     # How often a session's own beginning and end are seen depends on when threads end.
     found = [event for event in found if "type:None" not in event]
-    lines = [line for line in text.splitlines() if line.strip() and line != "WATCHER::"]
-    return [line for line in lines if not line.startswith("WatchedEvent ")], found
+    return [line for line in WATCHER.sub("", text).splitlines() if line.strip()], found
+
+
+def steady(text):
+    """Without JLine's warning, and with prompts that do not depend on how soon a shell connects."""
+    return re.sub(r"\[zk: \S+\(CONNECT(ED|ING)\)", "[zk: (CONNECTED)", NO_TERMINAL.sub("", text))
+
+
+def without_prompts(text):
+    """Only the output of the commands."""
+    return re.sub(r"\[zk: \S* ?\(\w+\) \d+\] ", "", steady(text))
 
 
 def plain(text, server):
     """Without log lines and what differs from run to run: addresses, zxids, sessions, dates."""
     text = re.sub(r"(?m)^\d{4}-\d\d-\d\d .* (ERROR|WARN) .*\n", "", text)
-    text = text.replace(server, "SERVER")
+    text = steady(text).replace(server, "SERVER")
     text = re.sub(r"0x[0-9a-f]{3,}", "0xID", text)
     return re.sub(r"\w{3} \w{3} \d\d \d\d:\d\d:\d\d UTC 20\d\d", "DATE", text)

@@ -187,6 +187,21 @@ def test_one_command_ends_like_javas(transcripts, words):
         assert ours[part] == java[part], part
 
 
+def test_a_pipeline_gets_javas_prompts(transcripts):
+    """Without `quit`, Java's last line is about JLine."""
+    java, ours = transcripts(typed="create /a x\n\nget /a\n")
+    assert ours == java
+    assert ours["out"][-2].endswith("(CONNECTED) 1] x")
+
+
+def test_a_shell_that_only_quits_reports_whether_it_has_connected(lab):
+    server = lab.server(zk.OURS).start()
+    assert "(CONNECTED) 0]" in run(our_shell(), server.address, typed="quit\n").stdout
+    server.kill()
+    said = run(our_shell(), server.address, typed="quit\n")
+    assert "connected" not in (said.stdout + said.stderr).lower()
+
+
 def test_a_server_that_is_not_there():
     server = f"127.0.0.1:{zk.free_port()}"
     java, ours = [run(shell, server, "ls", "/") for shell in (java_shell(), our_shell())]

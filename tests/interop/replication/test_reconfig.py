@@ -783,7 +783,7 @@ def say_run(cluster, shell, *words, **typed):
     """A run of a shell, connected to a follower, for the transcript."""
     server = cluster.ensemble[1]
     ran = shells.run(shell, server.address, *words, **typed)
-    out, seen = shells.events(shells.plain(ran.stdout, "no address"))
+    out, seen = shells.events(shells.plain(shells.without_prompts(ran.stdout), "no address"))
     errors = shells.plain(ran.stderr, "no address").splitlines()
     for line in [*out, *seen, *errors, str(ran.returncode)]:
         line = cluster.neutral(line.replace(str(server.directory), "DIR"))
