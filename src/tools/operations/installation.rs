@@ -65,6 +65,7 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/reference/failover.md"
     "conf/docs/reference/installation.md"
     "conf/docs/reference/kubernetes.md"
+    "conf/docs/reference/library.md"
     "conf/docs/reference/membership.md"
     "conf/docs/reference/migration.md"
     "conf/docs/reference/monitoring.md"
