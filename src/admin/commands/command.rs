@@ -193,7 +193,8 @@ impl<S> Command<S> {
             if denied != Denied::OtherSite && protection::has_only_sasl_superuser(&context.config) {
                 fields.push(("remedy", protection::SASL_SUPERUSER.into()));
             } else if matches!(denied, Denied::LockedOut(_)) {
-                fields.push(("remedy", denied.to_string().into()));
+                let remedy = format!("{denied}. To log in, pass --user and --password-file");
+                fields.push(("remedy", remedy.into()));
             }
             let body = Json::object(fields).to_string();
             return Err(Response::text(denied.status(), "application/json", body));
