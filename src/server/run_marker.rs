@@ -1,4 +1,4 @@
-//! Tells a planned restart from a crash, for the alert rules. Nothing else depends on it.
+//! Tells a planned restart from a crash, for the alert rules and the session key.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -131,7 +131,9 @@ fn a_server_without_the_key_joins_only_after_the_clients_have_javas_passwords() 
     for seed in seeds() {
         let mut world = ensemble(seed);
         for _ in 0..2 {
+            let since = world.now;
             world.use_key();
+            assert!(world.now < since + 30 * SECOND, "seed {seed}: the key came on late");
             let s = world.in_random_order()[0];
             world.replace_program(s, true);
             world.await_all();

@@ -16,7 +16,7 @@ use crate::wire::session_key::{KeyReport, Phase, Secret, SessionKey, SessionSet}
 
 /// How long a candidate tries to form a quorum without the servers that lack the key, ms.
 const QUORUM_WAIT_MS: i64 = 1_000;
-/// How long a refused server keeps the key off, so that its next attempt succeeds, ms.
+/// How long a refused server that is no member keeps the key off, so that it can retry, ms.
 const REFUSAL_MEMORY_MS: i64 = 60_000;
 /// How often a drain is checked, ms.
 const DRAIN_CHECK_MS: i64 = 100;
@@ -172,7 +172,10 @@ impl Replica {
     fn key_report(&mut self) -> KeyReport {
         let (links, now) = (self.role.learner_links(), self.now);
         self.key.learners.retain(|link, _| links.contains(link));
-        self.key.refused.retain(|_, at| now < *at + REFUSAL_MEMORY_MS);
+        // Once the key is off, a member keeps it off by its absence.
+        let is_off = self.session_key_phase() == Phase::Off;
+        let members = Vec::from_iter(self.member_ids().filter(|_| is_off));
+        self.key.refused.retain(|sid, at| now < *at + REFUSAL_MEMORY_MS && !members.contains(sid));
         let mut sum = KeyReport {
             version: self.key().map_or(0, |key| key.version),
             servers: vec![self.settings.my_id],
@@ -291,6 +294,9 @@ impl Replica {
             self.adopt_key(key.in_phase(Phase::Draining), cx, out);
         }
         self.advance_key(cx, out);
+        if self.key.is_supported() && !self.key.declines && self.session_key_phase() == Phase::Off {
+            log::info!("Session key is not in use until every member is connected and supports it");
+        }
     }
 
     /// Inspects a learner's packet. Returns whether the core must not see it.

@@ -2,6 +2,7 @@
 //!
 //! The leader sends the key to a member that lacks it, so its loss is not damage.
 
+use super::last_log::LogId;
 use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
@@ -44,29 +45,35 @@ pub fn mark_stopped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
         return Ok(());
     }
     let path = layout.snap_dir().join(STOP_FILE_NAME);
-    state_file::write(disk, &path, newest_log(disk, layout)?.as_bytes(), Durability::Unsynced)
+    state_file::write(disk, &path, newest_log(disk, layout).as_bytes(), Durability::Unsynced)
         .map_err(StorageError::io("writing", &path))
 }
 
-/// Whether another program has logged transactions since the last clean stop, so that the key's
-/// list of exempt sessions is outdated. Call [`clear_stop_mark`] once the key reflects that.
-pub fn has_missed_sessions(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
-    let mark = layout::read_if_present(disk, &layout.snap_dir().join(STOP_FILE_NAME))?;
-    // A power failure can leave the file empty.
-    match mark.filter(|mark| !mark.is_empty()) {
-        Some(mark) => Ok(mark != newest_log(disk, layout)?.as_bytes()),
-        None => Ok(false),
+/// Whether another program may have opened sessions since this one last ran, so that the key's list
+/// of exempt sessions is outdated. `has_run_marker`: no later program has removed the marker of a
+/// crashed run. Call this before the data is opened, and [`clear_stop_mark`] after acting on it.
+pub fn has_missed_sessions(disk: &dyn Disk, layout: &Layout, has_run_marker: bool) -> Result<bool> {
+    if load(disk, layout).is_none_or(|key| key.phase == Phase::Off) {
+        return Ok(false);
     }
+    if let Some(mark) = layout::read_if_present(disk, &layout.snap_dir().join(STOP_FILE_NAME))? {
+        return Ok(mark != newest_log(disk, layout).as_bytes());
+    }
+    // After a crash, 0.9.0 removes the run marker, and Java leaves `lastLog` behind its own log.
+    let recorded = LogId::recorded_in(disk, &layout.snap_dir());
+    let newest = LogId::newest(disk, &layout.log_dir());
+    Ok(!has_run_marker || recorded.zip(newest).is_some_and(|(ours, newest)| ours != newest))
 }
 
 pub fn clear_stop_mark(disk: &dyn Disk, layout: &Layout) -> Result<()> {
     layout::remove_if_present(disk, &layout.snap_dir().join(STOP_FILE_NAME))
 }
 
-fn newest_log(disk: &dyn Disk, layout: &Layout) -> Result<String> {
-    let files = layout::list(disk, &layout.log_dir())?;
+fn newest_log(disk: &dyn Disk, layout: &Layout) -> String {
+    // The directory may be missing, which the start decides about.
+    let files = layout::list(disk, &layout.log_dir()).unwrap_or_default();
     let newest = files.iter().filter_map(|file| layout::log_zxid(&file.name)).max();
-    Ok(layout::log_name(newest.unwrap_or(0)))
+    layout::log_name(newest.unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -100,17 +107,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_log_that_was_begun_after_a_clean_stop_shows_another_program() {
+    fn a_later_log_or_a_removed_run_marker_shows_another_program() {
         let (disk, layout, _) = saved();
         let begin_log = |zxid| {
             disk.create(&layout.log_dir().join(layout::log_name(zxid)), Existing::Refuse).unwrap();
         };
         begin_log(1);
         mark_stopped(&disk, &layout).unwrap();
-        assert!(!has_missed_sessions(&disk, &layout).unwrap());
+        assert!(!has_missed_sessions(&disk, &layout, false).unwrap());
         begin_log(2);
-        assert!(has_missed_sessions(&disk, &layout).unwrap());
+        assert!(has_missed_sessions(&disk, &layout, false).unwrap());
         clear_stop_mark(&disk, &layout).unwrap();
-        assert!(!has_missed_sessions(&disk, &layout).unwrap());
+        assert!(!has_missed_sessions(&disk, &layout, true).unwrap());
+        assert!(has_missed_sessions(&disk, &layout, false).unwrap());
     }
 }

@@ -60,6 +60,8 @@ def election():
 
 def learner():
     info = i64(SERVER_ID) + i32(LEARNER_PROTOCOL) + i64(0)
+    # Without this identity, it would not be answered while the session key is on.
+    info += f"{SERVER_ID} 1 0 0 - false - - false false true".encode()
     return i32(OBSERVERINFO) + i64(0) + buffer(info) + i32(-1)
 
 

@@ -164,6 +164,20 @@ def test_variations_in_combination(new_host, name):
     assert_round_trip(host)
 
 
+@alone
+def test_a_rollback_keeps_a_session_that_has_the_keys_password(new_host):
+    host = serving(new_host(LAYOUTS["simple"]))
+    host.migrate()
+    with client(host) as session:
+        session.create("/lock", ephemeral=True)
+        owner = session.client_id[0]
+        assert "Turning the session key off" in host.roll_back()
+        host.wait("java")
+        zk.wait_for("the client", lambda: session.connected, 60)
+        assert session.retry(session.exists, "/lock").ephemeralOwner == owner
+        assert session.client_id[0] == owner
+
+
 @pytest.mark.long
 @alone
 def test_a_session_secret_prevents_both_directions(new_host):

@@ -213,14 +213,19 @@ def test_the_key_protects_sessions_and_is_never_shown(lab, monkeypatch):
         assert not any(form in (it.encode() if isinstance(it, str) else it) for it in shown)
 
 
-def test_a_standalone_server_keeps_the_sessions_that_another_program_has_opened(lab):
+@pytest.mark.long("java-stop")
+@pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.parametrize("other", ["release", "java"])
+def test_a_standalone_server_keeps_the_sessions_that_another_program_has_opened(lab, other, end):
     server = lab.server(zk.OURS).start()
-    server.stop()
+    sessions.write_through(server, "/earlier").end()
+    getattr(server, end)()
     server.program = releases.binary(releases.LAST)
+    server.become(zk.JAVA if other == "java" else zk.OURS)
     owner = sessions.write_through(server.start(), "/lock")
     server.stop()
     server.program = None
-    assert sessions.connect(server.start(), like=owner).session == owner.session
+    assert sessions.connect(server.become(zk.OURS).start(), like=owner).session == owner.session
     zk.wait_for("the key", lambda: server.log.read_text().count("Session key is on") == 2)
     assert sessions.connect(server, like=owner).session == owner.session
 

@@ -27,8 +27,7 @@ pub fn turn_off(server: &Server, allows_downtime: bool) -> Result<()> {
     let mut kill = Command::new("/bin/sh");
     kill.args(["-c", &format!("kill -s USR2 {}", server.process.id)]);
     kill.uid(server.account.uid).output().at("/bin/sh")?;
-    let [data_dir, _] = server.setup.data_dirs();
-    let layout = Layout::new(data_dir, None);
+    let layout = Layout::new(server.setup.working_dir.join(&server.setup.config.data_dir), None);
     let is_off = || {
         let key = server.account.act(|| session_key::load(&RealDisk, &layout));
         key.map(|key| key.is_none_or(|key| key.phase == Phase::Off)).at(layout.snap_dir())
@@ -36,7 +35,7 @@ pub fn turn_off(server: &Server, allows_downtime: bool) -> Result<()> {
     if is_off()? {
         return Ok(());
     }
-    out!("Turning the session key off. Clients reconnect once, and keep their sessions.");
+    out!("Turning the session key off until this server restarts. Clients reconnect once.");
     let deadline = Instant::now() + TIME_LIMIT;
     while !is_off()? {
         if Instant::now() >= deadline {
