@@ -1,6 +1,7 @@
 //! Prep, op by op: the order of its checks, rollback, what is pending, any history.
 
 mod audited;
+mod digests;
 mod limits;
 
 use std::collections::{BTreeMap, VecDeque};
