@@ -59,6 +59,30 @@ impl QuorumVerifier {
         }
     }
 
+    /// Whether both have the same voters, in the same groups with the same weights. The numbers of
+    /// the groups do not matter, nor do observers that change no majority.
+    pub fn has_same_quorums(&self, other: &Self) -> bool {
+        self.voters().eq(other.voters()) && self.majorities() == other.majorities()
+    }
+
+    /// For each group that counts, the weight to exceed and the weights of its voters. Without
+    /// groups, all voters form one.
+    fn majorities(&self) -> Vec<(i128, Vec<(i64, i64)>)> {
+        let group_of = match &self.config.hierarchy {
+            Some(hierarchy) => hierarchy.group_of.clone(),
+            None => self.voters().map(|sid| (sid, 0)).collect(),
+        };
+        let mut groups: BTreeMap<i64, (i128, Vec<(i64, i64)>)> = BTreeMap::new();
+        for (sid, group) in group_of.into_iter().filter(|(sid, _)| self.weight(*sid) != 0) {
+            let (total, voters) = groups.entry(group).or_default();
+            *total += i128::from(self.weight(sid));
+            voters.extend(self.is_voter(sid).then_some((sid, self.weight(sid))));
+        }
+        let mut majorities = Vec::from_iter(groups.into_values().map(|(all, of)| (all / 2, of)));
+        majorities.sort();
+        majorities
+    }
+
     /// Whether an oracle may stand in for a server that is gone.
     pub fn may_use_oracle(&self) -> bool {
         self.config.hierarchy.is_none() && self.voters().count() <= 2

@@ -1,16 +1,28 @@
-//! Which configurations in a vote count as other voters.
+//! Elections among servers whose server lines differ.
 
 use std::sync::Arc;
 
+use super::tests::{hear, says, start, step};
 use super::*;
 
 const OURS: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
 
-fn compare(theirs: Option<String>, reconfig_enabled: bool) -> Voters {
-    let verifier = JointVerifier::new(Arc::new(QuorumConfig::parse(OURS, false).unwrap()), None);
+fn election(lines: &str, reconfig_enabled: bool) -> Election {
+    let verifier = JointVerifier::new(Arc::new(QuorumConfig::parse(lines, false).unwrap()), None);
     let settings = Settings { reconfig_enabled, ..Settings::new(1) };
-    let vote = Notification { config: theirs, ..Notification::from_bytes(&[0; 28]).unwrap() };
-    Election::new(settings, verifier, PeerRole::Participant).compare_voters(&vote)
+    Election::new(settings, verifier, PeerRole::Participant)
+}
+
+fn vote(leader: i64, config: Option<String>) -> Notification {
+    Notification { config, ..says(ServerState::Looking, leader) }
+}
+
+fn compare(theirs: Option<String>, reconfig_enabled: bool) -> Voters {
+    election(OURS, reconfig_enabled).compare_voters(&vote(1, theirs))
+}
+
+fn lines(voters: i64) -> String {
+    (1..=voters).map(|sid| format!("server.{sid}=h{sid}:1:2\n")).collect()
 }
 
 #[test]
@@ -31,4 +43,62 @@ fn only_lines_that_define_other_quorums_count_and_only_without_reconfiguration()
         assert_eq!(compare(Some(theirs.clone()), true), Voters::Same, "{theirs}");
     }
     assert_eq!(compare(None, false), Voters::Same);
+}
+
+#[test]
+fn groups_are_compared_by_their_quorums_and_not_by_their_spelling() {
+    let servers = lines(6) + "server.7=h7:1:2:observer\n";
+    let ours = election(&format!("{servers}group.1=1:2:3\ngroup.2=4:5:6"), false);
+    for (groups, expected) in [
+        ("group.2=3:2:1\ngroup.9=4:5:6", Voters::Same),
+        ("group.1=1:2:3\ngroup.2=4:5:6\nweight.1=1\nweight.7=0", Voters::Same),
+        ("group.1=1:2:3\ngroup.2=4:5:6:7\nweight.7=0", Voters::Same),
+        ("group.1=1:2:3\ngroup.2=4:5:6:7\nweight.7=1", Voters::Different),
+        ("group.1=1:2:4\ngroup.2=3:5:6", Voters::Different),
+        ("group.1=1:2:3\ngroup.2=4:5:6\nweight.1=2", Voters::Different),
+        ("", Voters::Different),
+    ] {
+        let theirs = vote(1, Some(format!("{servers}{groups}")));
+        assert_eq!(ours.compare_voters(&theirs), expected, "{groups}");
+    }
+    assert_eq!(compare(Some(format!("{OURS}group.1=1:2:3")), false), Voters::Same);
+}
+
+/// Servers 1 and 2 list the new voter 6, and server 3 does not.
+#[test]
+fn a_candidate_loses_ties_if_it_needs_a_voter_that_does_not_list_it() {
+    for (linked, lost, lead, winner) in [
+        (&[2, 3, 6][..], None, 0, 3),
+        (&[2, 3, 6], None, 1, 6),
+        (&[2, 3, 4, 6], None, 0, 6),
+        (&[2, 3, 4, 6], Some(4), 0, 3),
+        (&[2, 3, 6], Some(3), 0, 6),
+    ] {
+        for order in [[3, 6], [6, 3]] {
+            let mut election = election(&lines(6), false);
+            linked.iter().for_each(|&sid| _ = step(&mut election, Event::Connected { sid }));
+            start(&mut election);
+            hear(&mut election, 3, vote(1, Some(lines(5))));
+            lost.into_iter().for_each(|sid| _ = step(&mut election, Event::Disconnected { sid }));
+            for candidate in order {
+                let mut vote = vote(candidate, Some(lines(6)));
+                vote.zxid += if candidate == 6 { lead } else { 0 };
+                hear(&mut election, 2, vote);
+            }
+            assert_eq!(election.vote().leader, winner, "{linked:?} {lost:?} {lead} {order:?}");
+        }
+    }
+}
+
+/// Server 5 is empty, and its vote does not count.
+#[test]
+fn a_voter_that_abstains_does_not_make_up_for_one_that_does_not_list_a_candidate() {
+    let mut election = election(&lines(5), false);
+    [2, 4, 5].into_iter().for_each(|sid| _ = step(&mut election, Event::Connected { sid }));
+    start(&mut election);
+    let zxid = Abstention::Total.zxid();
+    hear(&mut election, 5, Notification { zxid, ..vote(5, Some(lines(5))) });
+    hear(&mut election, 2, vote(2, Some(lines(3))));
+    hear(&mut election, 4, vote(4, Some(lines(5))));
+    assert_eq!(election.vote().leader, 2);
 }

@@ -99,6 +99,46 @@ fn a_distant_new_voter_follows_the_leader_that_its_vote_has_elected() {
     }
 }
 
+/// The new voter syncs after the first restart, and has the highest ID in the next election.
+#[test]
+fn a_sixth_voter_is_added_while_two_are_dead() {
+    run(PLAIN, None, |it| {
+        it.continue_as(&Lines::of(&[1, 2, 3, 4, 5]), None);
+        it.kill(&[4, 5]);
+        it.check(&[1, 2, 3]);
+        let (lines, leader) = (Lines::of(&[1, 2, 3, 4, 5, 6]), it.leader().expect("a leader"));
+        it.configure(&[6], &lines);
+        it.start(&[6]);
+        for host in [without(&[1, 2, 3], &[leader]), vec![leader]].concat() {
+            it.world.wait(3 * SECOND);
+            it.restart_with(&lines, host, &[1, 2, 3, 6]);
+        }
+        it.configure(&[4, 5], &lines);
+        it.serve(&[4, 5]);
+    });
+}
+
+/// Only server 1 can know that server 3 does not list the new voter. The others vote for that one,
+/// as Java servers would, and need the vote of server 1.
+#[test]
+fn a_voter_with_the_earlier_lines_and_partial_links_does_not_split_the_vote() {
+    run(PLAIN, None, |it| {
+        let (original, lines) = (it.lines(), Lines::of(&[1, 2, 3, 4]));
+        it.continue_as(&lines, None);
+        it.kill(&[1, 2, 3, 4]);
+        it.configure(&[3], &original);
+        it.world.blocked.extend([(0, 2, 1), (0, 1, 2), (0, 2, 3), (0, 3, 2)]);
+        it.start(&[1, 3]);
+        it.world.wait(SECOND);
+        it.start(&[2, 4]);
+        assert!(it.wait_until(|w| serve(w, &[1, 2, 4])));
+        it.world.blocked.clear();
+        it.stop(&[3]);
+        it.configure(&[3], &lines);
+        it.serve(&[3]);
+    });
+}
+
 #[test]
 fn a_standalone_run_before_temporary_peers_loses_no_write() {
     run(PLAIN, None, |it| fail_back_from(it, &[Lines::standalone(3), Lines::of(&[3, 4, 5])], None));
