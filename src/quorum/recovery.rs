@@ -46,6 +46,7 @@ const REVIEW_MS: i64 = 250;
 struct Peer {
     /// `None` for a Java server whose votes have not shown what it holds.
     report: Option<DataReport>,
+    runs_java: bool,
     is_looking: bool,
     /// The last zxid of the latest candidate with history that it has voted for.
     candidate_zxid: Option<i64>,
@@ -314,6 +315,7 @@ impl Recovery {
         verifier: &JointVerifier,
     ) {
         let is_looking = vote.state == ServerState::Looking;
+        let runs_java = report.is_none();
         let report = report.or_else(|| {
             if !is_looking || vote.leader != from {
                 return self.peers.get(&from)?.report;
@@ -329,7 +331,7 @@ impl Recovery {
         let candidate_zxid = (is_looking && vote.peer_epoch > 0)
             .then_some(vote.zxid)
             .or_else(|| self.peers.get(&from)?.candidate_zxid);
-        self.peers.insert(from, Peer { report, is_looking, candidate_zxid });
+        self.peers.insert(from, Peer { report, runs_java, is_looking, candidate_zxid });
     }
 
     pub fn disconnected(&mut self, sid: i64) {
@@ -342,6 +344,11 @@ impl Recovery {
 
     pub fn condition_of(&self, sid: i64) -> Option<Condition> {
         Some(self.peers.get(&sid)?.report?.condition)
+    }
+
+    /// Whether a peer's votes lack a data report. `None` if this server has not heard that peer.
+    pub fn runs_java(&self, sid: i64) -> Option<bool> {
+        Some(self.peers.get(&sid)?.runs_java)
     }
 
     pub fn report_for(&self, to: i64, last_logged: i64, verifier: &JointVerifier) -> DataReport {

@@ -52,6 +52,9 @@ impl Replica {
         }
         let link = self.sync.begin_attempt();
         let mut following = Following::new(link, leader, observer, master, cx.now.mono);
+        // LEADERINFO also shows an IronKeeper leader, but not that of an observer master.
+        following.digests.leader_runs_java =
+            self.recovery.runs_java(leader).unwrap_or(following.master == leader);
         let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
         following.logs =
             !observer || self.settings.observers.log || is_promoted && !self.log.has_unlogged();
@@ -254,10 +257,10 @@ impl Replica {
                 self.on_known_to_leader(epoch_before, out);
             }
             LearnerOutput::Compare(state) => {
-                following.expected = Some(state);
+                following.digests.expected = Some(state);
                 let logged = |hold: &Hold| hold.digest_at(state.zxid, self.commits.recent());
-                following.may_truncate = cx.db.tree.known_digest().is_none()
-                    || self.hold.as_deref().and_then(logged) == Some(state.digest);
+                following.digests.forbids_truncation = cx.db.tree.known_digest().is_some()
+                    && self.hold.as_deref().and_then(logged) != Some(state.digest);
                 self.compare_with_leader(&cx.db.tree, cx.now, out);
             }
             LearnerOutput::Append { zxid, bytes } => {
@@ -344,7 +347,7 @@ impl Replica {
             let reason = format!("the writes after {zxid:#x} were served: requesting a snapshot");
             return self.step_down(&reason, out);
         }
-        let is_shared = self.role.following().may_truncate;
+        let is_shared = !self.role.following().digests.forbids_truncation;
         let is_in_log = (self.snapshots.newest()..=self.log.last_zxid()).contains(&zxid);
         if is_in_log && logs && is_shared {
             log::warn!("Truncating log to get in sync with the leader {zxid:#x}");
@@ -430,7 +433,7 @@ impl Replica {
         let following = self.role.following();
         let Some(mut tree) = following.snapshot.take() else { return };
         following.synced_config = tree.config().map(String::from);
-        following.matched_at = zxid;
+        following.digests.snapshot_received(zxid);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
         let discards_writes = self.discards_writes(&cx.db.tree, &tree);

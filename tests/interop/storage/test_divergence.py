@@ -428,18 +428,27 @@ def test_a_java_leader_with_an_ascii_locale(lab):
 
 
 def test_a_java_leader_with_an_unknown_charset(lab):
-    """The mismatch cannot be explained, so the follower keeps its files. It still serves."""
+    """The mismatch cannot be explained, but an earlier digest has confirmed the follower's tree."""
     ensemble = new_ensemble(lab, [zk.OURS, zk.JAVA, zk.JAVA], ["-Dfile.encoding=GBK"])
     follower, _, leader = ensemble.start_led_by_last()
-    kept = write([leader], "\u4e16")
+    kept = write([leader], "\u4e16") + write(ensemble, "more")
+    zk.wait_for("the remedy", lambda: "LC_ALL" in follower.log.read_text())
+    assert_no_alarm(ensemble, kept)
 
-    def is_suspended():
-        kept.extend(write([leader], f"more-{len(kept)}", 1))
-        return "LC_ALL" in follower.log.read_text()
 
-    zk.wait_for("the remedy", is_suspended)
-    assert_healthy(ensemble, kept)
-    assert len(list(follower.data.glob("set-aside.*"))) == 1
+def test_a_java_leader_that_predicts_wrong_digests(lab):
+    """The follower is needed for the quorum, as halfway through a migration."""
+    ensemble = new_ensemble(lab, [zk.OURS, zk.JAVA])
+    follower, _ = ensemble.start_led_by_last()
+    client = tree.client(follower)
+    set_root = (wire.SET_DATA, wire.string("/") + wire.buffer(b"x") + wire.i32(-1))
+    for n in range(3):
+        tree.must(client, wire.CREATE, wire.create(f"/container-{n}", flags=4))
+        tree.must(client, wire.MULTI, wire.multi(set_root, (wire.CREATE, wire.create(f"/top-{n}"))))
+    client.end()
+    assert int(follower.mntr()["digest_mismatches_count"]) >= 6
+    assert "Digests are not matching" in follower.log.read_text()
+    assert "Data diverged" not in follower.log.read_text()
 
 
 def overwrite(server, path, value, times):
