@@ -33,6 +33,8 @@ pub struct Environment {
     /// Two compared histories can elect different servers, and one may withdraw before it is tried.
     pub closes_elected_port: bool,
     pub closed_election_ports: BTreeSet<usize>,
+    /// What the servers send is changed as in `java_leader.rs`.
+    pub imitates_java: bool,
 }
 
 impl Environment {

@@ -38,6 +38,7 @@ mod environment;
 mod failover;
 mod faults;
 mod hosts;
+mod java_leader;
 mod knobs;
 mod links;
 mod local_sessions;
@@ -66,6 +67,7 @@ use std::time::Instant;
 
 use coverage::Coverage;
 use knobs::Knobs;
+use operators::restart_orders;
 use runs::Failure;
 use world::World;
 
@@ -108,7 +110,7 @@ fn checked<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 fn history(seed: u64, limit: impl Fn(&mut Knobs)) -> Result<Coverage, Failure> {
     let result = checked(|| {
         if (operators::SEEDS..rounds::MEMBERSHIP_SEEDS).contains(&seed) {
-            return Ok(operators::history(World::new(seed, &limit)));
+            return Ok(operators::history(seed, World::new(seed, &limit)));
         }
         if (differential::SEEDS..operators::SEEDS).contains(&seed) {
             let is_tolerable = !STRICT_SEEDS.contains(&seed);
@@ -251,6 +253,16 @@ fn histories_with_operators() {
 }
 
 #[test]
+fn histories_with_each_order_of_restarts() {
+    if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
+        let orders = restart_orders::count();
+        // The long run has each order once.
+        let count = number("SIM_SEEDS").unwrap_or_else(most) * orders / HISTORIES_LONG;
+        run(restart_orders::SEEDS + offset() % (1_000 * orders), count);
+    }
+}
+
+#[test]
 fn rounds_of_membership_changes() {
     if number("SIM_SEED").or(number("SIM_FROM")).is_none() {
         run(rounds::MEMBERSHIP_SEEDS + offset(), number("SIM_SEEDS").unwrap_or_else(most));
@@ -361,6 +373,8 @@ fn check_coverage(coverage: &Coverage, from: u64, count: u64) {
             events > count / 2 && coverage.leaders > count,
             "too little happened in the rounds"
         );
+    } else if count >= REPRESENTATIVE && from >= restart_orders::SEEDS {
+        assert!(coverage.leaders > count, "too few restarts caused an election");
     } else if count >= REPRESENTATIVE && from >= operators::SEEDS {
         let Coverage { failbacks, edits, moves, wrong_disks, .. } = *coverage;
         assert!(

@@ -1,7 +1,7 @@
 //! Fixed procedures: failbacks that must keep their writes, and an example of each limit.
 
 use super::limits::Limit;
-use super::lines::{Lines, Style, without};
+use super::lines::{Lines, Style, in_staging, without};
 use super::procedures::Production;
 use super::{Files, Operator, SEEDS, SIGNAL_SPREAD, serve};
 use crate::world::{MS, SECOND, Time, World};
@@ -225,6 +225,69 @@ fn a_survivor_without_a_recent_snapshot_may_be_recovered_for_its_failback() {
         // Enough for an election, but not for the survivor to lead alone.
         it.world.wait(2 * SECOND);
         it.serve(&[2]);
+    });
+}
+
+#[test]
+fn standalone_data_is_kept_against_an_ensemble_with_fewer_znodes() {
+    run(PLAIN, None, |it| {
+        let ensemble = std::mem::take(&mut it.deployment);
+        it.stop(&[3]);
+        it.wipe(&[3]);
+        it.install(&Lines::standalone(3));
+        (0..5).for_each(|_| it.check(&[3]));
+        let standalone = std::mem::replace(&mut it.deployment, ensemble);
+        it.stop(&[3]);
+        it.configure(&[3], &it.lines());
+        it.start(&[3]);
+        it.world.wait(5 * SECOND);
+        assert!(!serve(&it.world, &[3]));
+
+        let ensemble = std::mem::replace(&mut it.deployment, standalone);
+        it.stop(&[3]);
+        it.install(&Lines::standalone(3));
+        it.deployment = ensemble;
+        it.stop(&[3]);
+        it.wipe(&[3]);
+        it.configure(&[3], &it.lines());
+        it.serve(&[3]);
+    });
+}
+
+/// Its recovery order skips epochs, so it would win the next election without the later writes.
+#[test]
+fn a_server_that_was_recovered_beside_an_intact_quorum_resyncs() {
+    run(PLAIN, None, |it| {
+        it.stop(&[3]);
+        it.world.servers[2].accept_loss();
+        it.world.isolate(2);
+        it.start(&[3]);
+        assert!(it.wait_until(|w| serve(w, &[3])));
+        it.check(&[1, 2]);
+        it.world.blocked.clear();
+        assert!(it.wait_until(|w| !serve(w, &[3])));
+        it.check(&[1, 2, 3]);
+    });
+}
+
+/// The restored servers use the number of a lost epoch again, and then go on to the next one.
+#[test]
+fn a_server_that_remembers_a_lost_epoch_resyncs_after_the_next_election() {
+    run(PLAIN, None, |it| {
+        it.stop(&[1, 2, 3]);
+        [1, 2].into_iter().for_each(|host| it.copy(host, in_staging(host), Files::All));
+        let restored = it.deployment.clone();
+        it.serve(&[1, 2, 3]);
+        it.kill(&[1, 2, 3]);
+        it.deployment = restored;
+        [1, 2].into_iter().for_each(|host| it.copy(in_staging(host), host, Files::All));
+        it.start(&[1, 2]);
+        it.check(&[1, 2]);
+        it.start(&[3]);
+        it.world.wait(SECOND);
+        assert!(!serve(&it.world, &[3]));
+        it.kill(&[1, 2]);
+        it.serve(&[1, 2]);
     });
 }
 
