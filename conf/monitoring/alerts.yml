@@ -153,6 +153,12 @@ groups:
         annotations:
           summary: An fsync took longer than fsync.warningthresholdms
           manual: guide/runbooks.md#requests-are-slow
+      - alert: IronKeeperDigestMismatch
+        expr: increase(digest_mismatches_count[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction's digest has not matched this server's data
+          manual: reference/recovery.md#limits
       - alert: IronKeeperSetAsideFiles
         expr: set_aside_bytes > 1e9
         labels: {severity: info}
