@@ -78,6 +78,11 @@ impl DigestChecks {
         (self.matched_at, self.is_confirmed) = (zxid, true);
     }
 
+    /// Whether a Java leader's last digest differed, which wrong data in memory would explain.
+    pub fn has_difference(&self) -> bool {
+        self.difference.is_some_and(|it| it != 0)
+    }
+
     /// Records by how much a Java leader's digest differs after a transaction. The transaction
     /// can have caused only a new difference, and only if it has changed a znode.
     pub fn record_java_digest(&mut self, difference: i64, has_changed_znodes: bool) -> Origin {
