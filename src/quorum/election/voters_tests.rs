@@ -102,3 +102,16 @@ fn a_voter_that_abstains_does_not_make_up_for_one_that_does_not_list_a_candidate
     hear(&mut election, 4, vote(4, Some(lines(5))));
     assert_eq!(election.vote().leader, 2);
 }
+
+/// Server 1 has no link to server 2. Servers 3 and 6 have, so they vote for server 6.
+#[test]
+fn ties_follow_javas_order_once_the_voter_with_other_lines_is_excluded() {
+    let mut election = election(&lines(6), false);
+    [3, 4, 6].into_iter().for_each(|sid| _ = step(&mut election, Event::Connected { sid }));
+    start(&mut election);
+    hear(&mut election, 4, vote(1, Some(lines(5))));
+    election.exclude(BTreeSet::from([4]), 0, &mut Vec::new());
+    hear(&mut election, 3, vote(3, Some(lines(6))));
+    hear(&mut election, 6, vote(6, Some(lines(6))));
+    assert_eq!(election.vote().leader, 6);
+}
