@@ -29,6 +29,15 @@ def closed(connection, deadline=20):
     return True
 
 
+def java_password(session):
+    """The password that a Java server derives from a session's id."""
+    seed, result = session ^ 0xB3415C00 ^ 0x5DEECE66D, b""
+    for _ in range(4):
+        seed = (seed * 0x5DEECE66D + 11) % (1 << 48)
+        result += (seed >> 16).to_bytes(4, "little")
+    return result
+
+
 def turn_key_off(server, connection):
     """As the manual says before Java replaces a standalone server. Returns the session's new
     connection, which has Java's password."""

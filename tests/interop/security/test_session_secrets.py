@@ -15,6 +15,7 @@ import pytest
 import wire
 from harness import ensembles, releases, sessions, shells, tree, zk
 from harness.operator_commands import FAILED, INVALID, Cluster, run, start
+from harness.sessions import java_password
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -29,11 +30,7 @@ def password(entry, session):
     if entry != JAVA:
         key = entry if isinstance(entry, bytes) else entry.encode()
         return hmac.digest(key, wire.i64(session), "sha256")[:16]
-    seed, result = session ^ 0xB3415C00 ^ 0x5DEECE66D, b""
-    for _ in range(4):
-        seed = (seed * 0x5DEECE66D + 11) % (1 << 48)
-        result += (seed >> 16).to_bytes(4, "little")
-    return result
+    return java_password(session)
 
 
 def fingerprint(secret):

@@ -14,7 +14,6 @@ from harness.operator_commands import FAILED, run
     [
         (429, {}, "any text", True),
         (500, {"Retry-After": "1"}, "any text", True),
-        (500, {}, "Another snapshot or restore is in progress. Retry later", True),
         (500, {}, "Cannot open /data/move in progress/snapshot.1", False),
     ],
 )

@@ -12,7 +12,7 @@ from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
 from harness.ensembles import CONFIG, begin, is_logged, wait_leader_among
 from harness.histories import errors, eventually, run_epochs, start, write
 from harness.reconfig import membership, reconfigure
-from harness.sessions import connect
+from harness.sessions import connect, java_password
 from wire import i64, string
 
 pytestmark = corruption.ours_only
@@ -57,6 +57,10 @@ def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
     if restart_as:
         server.kill()
         server.become(restart_as).start()
+    if restart_as == zk.JAVA:
+        # Java has no session key, and would reject both clients whichever sessions it knows.
+        for client in (old_client, new_client):
+            client.password = java_password(client.session)
     assert last_zxid(server) > seen
     assert reconnect(server, old_client, seen) == old_client.session
     assert reconnect(server, new_client, seen) == 0
