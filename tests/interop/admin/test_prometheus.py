@@ -40,6 +40,7 @@ RULE_INPUTS = {
     "Down": ("up", "1+0", "0+0"),
     "FrequentRestarts": ("ironkeeper_start_time_seconds", "9+0", "0+60"),
     "FrequentElections": ("election_time_count", "9+0", "0+1"),
+    "DigestMismatch": ("digest_mismatches_count", "9+0", "0+1"),
     "SetAsideFiles": ("set_aside_bytes", "1e6+0", "2e9+0"),
     "ClientsRefused": ("refused_clients_total", "9+0", "0+1"),
     "ZxidRollover": ("zxids_left", "4e9+0", "1e7+0"),
