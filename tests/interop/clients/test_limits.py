@@ -76,9 +76,11 @@ def three_tokens(server):
 
 
 def silence(server):
+    # A probe's connection can expire while Java starts.
+    before = int(server.mntr()["sessionless_connections_expired"])
     client = dial(server)
     yield client.read()
-    yield server.mntr()["sessionless_connections_expired"]
+    yield int(server.mntr()["sessionless_connections_expired"]) - before
 
 
 def longest_frame(server):

@@ -109,6 +109,9 @@ class KazooCounter(Counter):
         self.events: queue.Queue[Any] = queue.Queue()
 
     def state_changed(self, state: str) -> None:
+        # The first CONNECTED can arrive after start() has returned. Any other follows a fault.
+        if state == KazooState.CONNECTED:
+            return
         kind = AssertionError if state == KazooState.LOST else ConnectionLoss
         self.faults.append(kind(state))
 
