@@ -105,7 +105,7 @@ WRAP(pwrite64, 1, )
 WRAP(close, 1, )
 WRAP(statvfs, 1, )
 #pragma GCC diagnostic ignored "-Wbuiltin-declaration-mismatch"
-WRAP(exit, 1, )
+WRAP(_exit, 1, )
 WRAP(opendir, strstr((char *)a, "version-2"), )
 WRAP(statx, b && !strcmp(basename((char *)b), "version-2"), )
 
@@ -194,10 +194,10 @@ def test_a_stall_of_another_thread_does_not_excuse_a_hang(start):
     zk.wait_for("the stall", lambda: stalled_seconds(server, "a background task"))
     assert server.http("/ready")[0] == 200
     # With its fast clock, the watchdog would not wait for its last message to be written.
-    stall(server, "log.clock_gettime", "watchdog.exit")
+    stall(server, "log.clock_gettime", "watchdog._exit")
     verdict = "thread log has been unresponsive for 300 s"
     zk.wait_for("the watchdog", lambda: verdict in server.tail(), 600, every=0.5)
-    (server.directory / "watchdog.exit").unlink()
+    (server.directory / "watchdog._exit").unlink()
     assert server.process.wait(30) == 1
 
 
