@@ -10,6 +10,8 @@ use crate::base::whitespace::JavaTrim;
 
 /// Bounds the recursion of all code that walks the tree.
 const MAX_DEPTH: usize = 32;
+/// Bounds the recursion of roxmltree, which has no limit of its own. Tags in comments count too.
+const MAX_UNCLOSED_TAGS: usize = 4 * MAX_DEPTH;
 
 /// An element. Names are looked up without regard to case, as logback does.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -76,6 +78,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Element, Malformed> {
     if let Some(offset) = text.find("<!ENTITY") {
         return Err(Malformed { line: line_at(offset), problem: Problem::EntityDeclaration });
     }
+    if let Some(offset) = excess_unclosed_tag(&text) {
+        return Err(Malformed { line: line_at(offset), problem: Problem::TooDeep });
+    }
     // logback's manual begins its examples with <!DOCTYPE configuration>.
     let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(&text, options).map_err(|error| {
@@ -86,6 +91,22 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Element, Malformed> {
         Malformed { line, problem: Problem::Syntax(error) }
     })?;
     element(document.root_element(), 1, &line_at)
+}
+
+/// The offset of the first tag beyond [`MAX_UNCLOSED_TAGS`].
+fn excess_unclosed_tag(text: &str) -> Option<usize> {
+    let mut unclosed: usize = 0;
+    for (offset, _) in text.match_indices(['<', '/']) {
+        match text.as_bytes()[offset..] {
+            [b'<', b'/', ..] | [b'/', b'>', ..] => unclosed = unclosed.saturating_sub(1),
+            [b'<', b'!' | b'?', ..] | [b'/', ..] => {}
+            _ => unclosed += 1,
+        }
+        if unclosed > MAX_UNCLOSED_TAGS {
+            return Some(offset);
+        }
+    }
+    None
 }
 
 /// A document is UTF-8, unless it declares Latin-1.
@@ -157,11 +178,18 @@ mod tests {
             ("<a>\n&e;</a>", 2, "unknown entity"),
             ("<!DOCTYPE a [\n<!ENTITY e SYSTEM 'f'>]><a>&e;</a>", 2, "<!ENTITY> is not supported"),
             (&("<a>".repeat(33) + &"</a>".repeat(33)), 1, "more than 32 nested elements"),
-            (&"<a>".repeat(100_000), 1, "too deeply nested"),
+            (&"<a>".repeat(MAX_UNCLOSED_TAGS), 1, "never closed"),
+            (&"<a>\n".repeat(100_000), MAX_UNCLOSED_TAGS + 1, "more than 32 nested elements"),
         ] {
             let error = parse(&to_latin1(text)).unwrap_err();
             assert!(error.line == line && error.to_string().contains(reason), "{error:?}");
         }
+    }
+
+    #[test]
+    fn siblings_and_comments_are_not_nested() {
+        let text = format!("<a>{}</a>", "<b/><!-- c --><d></d>".repeat(1_000));
+        assert_eq!(parse(text.as_bytes()).unwrap().children.len(), 2_000);
     }
 
     #[test]
