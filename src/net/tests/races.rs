@@ -1,6 +1,19 @@
 //! Races between an I/O thread and the commit thread. Each test stops one of them at a lock.
 
+use std::fs;
+
 use super::*;
+
+/// Waits until no thread of this process with that name is running. Other tests have such threads
+/// too, but only delay the answer.
+fn wait_until_blocked(name: &str) {
+    wait_until("the thread blocks", || {
+        let tasks = fs::read_dir("/proc/self/task").unwrap().flatten();
+        let stats = tasks.filter_map(|task| fs::read_to_string(task.path().join("stat")).ok());
+        let mut named = stats.filter(|stat| stat.contains(&format!("({name}) ")));
+        named.all(|stat| stat.contains(") S "))
+    });
+}
 
 #[test]
 fn a_read_that_waits_for_the_tree_follows_the_event_of_that_change() {
@@ -10,8 +23,7 @@ fn a_read_that_waits_for_the_tree_follows_the_event_of_that_change() {
     let mut state = server.db.write();
     client.request(1, code::GET_DATA, &get("/zookeeper", false));
     wait_until("the thread works", || clients.workers[0].try_lock().is_err());
-    // Gives the thread time to reach the lock. If it is late, the test passes without the race.
-    thread::sleep(Duration::from_millis(100));
+    wait_until_blocked("io-0");
     state.tree.set_last_zxid(7);
     let mut frame = Vec::new();
     reply::event(&mut frame, EventType::NodeDataChanged, "/zookeeper", 7);
@@ -42,9 +54,10 @@ fn a_message_that_arrives_while_the_commit_thread_answers_wakes_the_thread() {
         // `answer` needs the watches after it has emptied the mailbox.
         let state = server.db.read();
         let _watches = state.watches();
-        scope.spawn(|| clients.wake());
+        let commit = thread::Builder::new().name("answering".into());
+        commit.spawn_scoped(scope, || clients.wake()).unwrap();
         wait_until("the mailbox is empty", || !mailbox.needs_waking());
-        thread::sleep(Duration::from_millis(100));
+        wait_until_blocked("answering");
         clients.probe(0, answer);
     });
     let result = answered.recv_timeout(Duration::from_secs(5));

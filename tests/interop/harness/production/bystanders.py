@@ -7,19 +7,19 @@ failure, nobody is paged, and no alert remains.
 
 import contextlib
 import re
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from harness import zk
 from harness.production.alerts import Recording
 from harness.production.application import Application, ApplicationFailed, Report
 from harness.production.site import Site
 
 # Just below syncLimit, the guide's shortest time limit, and many times what an election takes.
 STALL = 8
-# The servers log in the background, and an expected error must not count against the next step.
-LOG_DELAY = 0.5
+# The status in /proc of a thread that is writing a server's log or audit log.
+BUSY_LOG_WRITER = re.compile(r"\((logging|audit)\) [RD] ")
 # Only IronKeeper's errors have this form. Java logs one whenever a learner leaves.
 COMPLAINT = re.compile(r"^.*(?: - ERROR |\bresult=failure\b).*$", re.MULTILINE)
 
@@ -109,8 +109,8 @@ class Bystanders:
         with self._noting_failure():
             assert self._application
             self._judge(self._application.report(), set(named), downtime)
-        if may_log:
-            time.sleep(LOG_DELAY)
+        # The servers log in the background, and an error must not count against the next step.
+        zk.wait_for("the logs to be written", _are_logs_written)
         if (lines := self._new_complaints()) and not may_log:
             for kind, line in {_kind_of(line): line for line in lines}.items():
                 self._note(kind, line)
@@ -155,6 +155,15 @@ class Bystanders:
 
     def _targets(self) -> list[str]:
         return [member.metrics_address for member in self._members if member.metrics_address]
+
+
+def _are_logs_written() -> bool:
+    for process in Path("/proc").glob("[0-9]*"):
+        # A process or thread may end meanwhile.
+        with contextlib.suppress(OSError):
+            if any(BUSY_LOG_WRITER.search(it.read_text()) for it in process.glob("task/*/stat")):
+                return False
+    return True
 
 
 def _kind_of(line: str) -> str:
