@@ -151,7 +151,7 @@ fn poll(
 fn log_failure(path: &Path, error: &io::Error) {
     log::info!(
         "Failed to lock data directory {}: {error}. Continuing without protection against a \
-         second server",
+         second server. Make .lock writable or, on NFS, check the lock service",
         path.display()
     );
 }

@@ -74,7 +74,10 @@ pub fn heed_panics() {
 pub fn at_the_latest_after(limit: Duration, code: u8) {
     let end = move || {
         thread::sleep(limit);
-        log::error!("Shutdown timed out after {} s. Exiting", limit.as_secs());
+        log::error!(
+            "Shutdown timed out after {} s. Exiting. Check for a stalled disk",
+            limit.as_secs()
+        );
         with(code)
     };
     // Without a thread for it, it takes a second signal.

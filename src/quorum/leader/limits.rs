@@ -103,7 +103,7 @@ impl LeaderCore {
             let left = self.zxids_left();
             log::warn!(
                 "Approaching zxid rollover: {left} transactions remain in this epoch before a \
-                 leader change"
+                 leader change. To choose its time, run 'ironkeeper leader transfer'"
             );
         }
     }

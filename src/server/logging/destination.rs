@@ -67,7 +67,11 @@ pub(super) fn open(candidates: &[Destination]) -> Box<dyn Write> {
         Err(error) => {
             let next = rest.first().and_then(Destination::path);
             let next = next.map_or("standard output".into(), |path| path.to_string_lossy());
-            log::warn!("Failed to open log file {}: {error}. Logging to {next}", path.display());
+            log::warn!(
+                "Failed to open log file {}: {error}. Logging to {next}. Correct the path or its \
+                 permissions, and restart",
+                path.display()
+            );
             open(rest)
         }
     }
