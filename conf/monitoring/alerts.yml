@@ -1,5 +1,6 @@
 # Prometheus alerting rules. Each `manual` annotation names a section of the manual, which is in
-# conf/docs of the source tree and in docs of an installation.
+# conf/docs of the source tree and in docs of an installation. The manual's page on alerts is
+# generated from the annotations.
 # ironkeeper_alert has the verdicts of the server's own health checks, as on its status page.
 # A sample stands until the next scrape, up to 60 s later, so only a longer `for` filters it out.
 groups:
@@ -14,18 +15,26 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape the server
+          description: >-
+            Prometheus has been unable to scrape the server for 2 minutes
+          metrics: up
           manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperFrequentRestarts
         expr: changes(ironkeeper_start_time_seconds[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: The server has restarted more than 3 times in 15 minutes. See the log
+          description: >-
+            Prometheus has seen more than 3 restarts in 15 minutes
+          metrics: ironkeeper_start_time_seconds
           manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperDiskStalled
         expr: ironkeeper_alert{check="disk_stalled"} == 1
         labels: {severity: warning}
         annotations:
           summary: The server is waiting for its disk
+          description: >-
+            A call to the disk has taken 10 s, and the server is still waiting for it
           manual: reference/monitoring.md#stalled-disks
       - alert: IronKeeperRecovering
         expr: ironkeeper_alert{check="recovering"} == 1
@@ -33,6 +42,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A recovery has not finished. The status page gives the reason
+          description: >-
+            The server has reported an unfinished recovery, or "No intact quorum", for 5 minutes
           manual: reference/recovery.md#recovering-members
       - alert: IronKeeperNoLeader
         # A server that waits for its disk gives no verdict. The second part is for when all do.
@@ -42,6 +53,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: There is no leader, so clients are waiting
+          description: >-
+            A server has found no leader for 30 s, so clients are waiting. A server whose sync makes
+            progress counts as having a leader
+          metrics: without_leader_seconds
           manual: guide/runbooks.md#there-is-no-quorum
       - alert: IronKeeperUnavailable
         # Counts seconds, because servers that keep exiting are ready for a moment after each start.
@@ -56,12 +71,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No server is ready for clients, or all keep exiting. See the servers' logs
+          description: >-
+            For a minute, no server has been ready during most of the preceding 2 minutes, as
+            without a quorum, with stalled disks, or at a connection limit. Or every server has
+            restarted more than 3 times in 10 minutes without a clean stop, as with a full disk
+          metrics: ironkeeper_ready, ironkeeper_unplanned_start_time_seconds
           manual: guide/runbooks.md#no-server-is-ready
       - alert: IronKeeperWritesRefused
         expr: ironkeeper_alert{check="writes_refused"} == 1
         labels: {severity: critical}
         annotations:
           summary: Memory is full, so writes fail. Run ironkeeper du / --sort memory
+          description: >-
+            The leader has refused a write at its memory limit in the last 10 minutes, and its
+            memory is still low
           manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperCertificateExpired
         expr: ironkeeper_alert{check="certificate_expired"} == 1
@@ -69,18 +92,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The server's certificate has expired, so clients or peers cannot connect
+          description: >-
+            The certificate that the server presents to clients or peers has expired. An
+            intermediate CA counts unless it is in the truststore
+          metrics: certificate_end_timestamp_seconds
           manual: guide/secure.md#renew-the-certificates
       - alert: IronKeeperLaterDataIgnored
         expr: ironkeeper_alert{check="later_data_ignored"} == 1
         labels: {severity: critical}
         annotations:
           summary: The ensemble may serve old data after a failback. Run ironkeeper member list
+          description: >-
+            The ensemble ignores a member with later data, as after a failback by editing server
+            lines
           manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperWritesDiscarded
         expr: ironkeeper_alert{check="writes_discarded"} == 1
         labels: {severity: critical}
         annotations:
           summary: A failback has discarded the writes of an outage. Run ironkeeper member list
+          description: >-
+            A failback by editing server lines has left a member's writes in its set-aside files
           manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperVoterUnreachable
         expr: ironkeeper_alert{check="voter_unreachable"} == 1
@@ -88,12 +120,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The server cannot reach another voter. Run ironkeeper member list
+          description: >-
+            Another voter has been unreachable for 5 minutes. The key label of the second metric
+            gives the cause; hangs_up means that the voter cannot connect back, or rejects this
+            server
+          metrics: unreachable_voters, unreachable_voters_by_reason
           manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperQuorumPortBlocked
         expr: ironkeeper_alert{check="quorum_port_blocked"} == 1
         labels: {severity: warning}
         annotations:
           summary: A firewall keeps another voter from leading. Run ironkeeper member list
+          description: >-
+            The server cannot connect to the quorum port of a follower
           manual: reference/monitoring.md#blocked-quorum-ports
       - alert: IronKeeperClientPortClosed
         expr: ironkeeper_alert{check="client_port_closed"} == 1
@@ -101,36 +140,57 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The server cannot bind the client port in its server line. See the log
+          description: >-
+            For 90 s, the server has been unable to bind the client port that a reconfiguration gave
+            it
           manual: reference/troubleshooting.md#dynamic-reconfiguration
       - alert: IronKeeperFrequentElections
         expr: increase(election_time_count[15m]) > 5
         labels: {severity: warning}
         annotations:
           summary: The server has lost its leader more than 5 times in 15 minutes
+          description: >-
+            There were more than 5 elections in 15 minutes
+          metrics: election_time_count
           manual: reference/failover.md#failure-detection
       - alert: IronKeeperDataDiskLow
         expr: ironkeeper_alert{check="data_disk_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Disk space or inodes are low in dataDir
+          description: >-
+            Less than 512 MB is free in dataDir, or both fewer than 10,000 and less than 10% of its
+            inodes
+          metrics: data_dir_free_bytes
           manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperLogDiskLow
         expr: ironkeeper_alert{check="log_disk_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Disk space or inodes are low in dataLogDir
+          description: >-
+            Less than 512 MB is free in dataLogDir, or both fewer than 10,000 and less than 10% of
+            its inodes
+          metrics: log_dir_free_bytes
           manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperMemoryLow
         expr: ironkeeper_alert{check="memory_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: Memory is nearly full. Run ironkeeper du / --sort memory
+          description: >-
+            The znodes have reached 80% of the size at which writes fail, or the server uses 7/8 of
+            its memory limit. The key label of the first metric shows what takes the memory
+          metrics: memory_used_bytes, memory_limit_bytes
           manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperSnapshotFailed
         expr: ironkeeper_alert{check="snapshot_failed"} == 1
         labels: {severity: warning}
         annotations:
           summary: The latest snapshot failed. See the log
+          description: >-
+            The latest snapshot failed
+          metrics: failed_snapshots
           manual: reference/troubleshooting.md#disk-space-and-latency
       - alert: IronKeeperBackupBehind
         # The range outlasts a restart of all members, which forget a backup that has stopped.
@@ -140,30 +200,48 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The backup has stopped or fallen behind. See its log
+          description: >-
+            A backup has been further behind than its --alert-after for 2 minutes. The directory
+            label names the backup, and the second metric is the time up to which it has every write
+          metrics: ironkeeper_backup_deadline_seconds, ironkeeper_backup_time_seconds
           manual: guide/back-up.md#monitor-the-backup
       - alert: IronKeeperBackupGap
         expr: time() - max by (job, namespace, directory) (ironkeeper_backup_gap_time_seconds) < 3600
         labels: {severity: warning}
         annotations:
           summary: The backup has a new gap, whose writes cannot be restored. See its log
+          description: >-
+            A backup has got a gap in the last hour
+          metrics: ironkeeper_backup_gap_time_seconds
           manual: guide/back-up.md#monitor-the-backup
       - alert: IronKeeperSlowFsync
         expr: ironkeeper_alert{check="slow_fsync"} == 1
         labels: {severity: warning}
         annotations:
           summary: An fsync took longer than fsync.warningthresholdms
+          description: >-
+            In the last 10 minutes, an fsync of the transaction log took longer than
+            fsync.warningthresholdms
+          metrics: slow_fsyncs_total
           manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperDigestMismatch
         expr: increase(digest_mismatches_count[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: A transaction's digest has not matched this server's data
+          description: >-
+            A transaction's digest has not matched in the last 10 minutes. Under a Java leader, the
+            server may have diverged
+          metrics: digest_mismatches_count
           manual: reference/recovery.md#limits
       - alert: IronKeeperSetAsideFiles
         expr: set_aside_bytes > 1e9
         labels: {severity: info}
         annotations:
           summary: Set-aside files use more than 1 GB
+          description: >-
+            Set-aside files use more than 1 GB
+          metrics: set_aside_bytes
           manual: reference/recovery.md#set-aside-files
       - alert: IronKeeperFollowerLag
         expr: ironkeeper_alert{check="follower_lag"} == 1
@@ -171,12 +249,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A follower is far behind this leader
+          description: >-
+            A follower has been more than 100,000 transactions behind for 2 minutes
+          metrics: max_follower_lag
           manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperClientsRefused
         expr: increase(refused_clients_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Client connections were rejected. The key label names the limit
+          description: >-
+            Client connections were rejected in the last 10 minutes. The key label names the limit,
+            and the log names the address that is the likely cause
+          metrics: refused_clients_total
           manual: reference/troubleshooting.md#clients
       - alert: IronKeeperCertificateRenewalFailed
         expr: ironkeeper_alert{check="certificate_renewal_failed"} == 1
@@ -184,40 +269,62 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A changed keystore or truststore does not work. Run ironkeeper member list
+          description: >-
+            A keystore or truststore has changed, and the new file does not work
           manual: reference/tls.md#certificate-rotation
       - alert: IronKeeperCertificateExpires
         expr: ironkeeper_alert{check="certificate_expires"} == 1
         labels: {severity: warning}
         annotations:
           summary: A certificate expires soon. The status page names it
+          description: >-
+            A certificate in a chain that the server has loaded expires within 30 days, and has less
+            than a quarter of its lifetime left. The key label of the metric names its keystore
+            setting
+          metrics: certificate_end_timestamp_seconds
           manual: guide/secure.md#renew-the-certificates
       - alert: IronKeeperSequenceNumbersLow
         expr: ironkeeper_alert{check="sequence_numbers_low"} == 1
         labels: {severity: warning}
         annotations:
           summary: A znode is running out of sequence numbers. Delete and recreate it
-          manual: reference/monitoring.md#alerts
+          description: >-
+            A znode has used 80% of its sequence numbers. The log names it
+          metrics: max_sequence_number
+          manual: reference/limits.md#sequence-numbers
       - alert: IronKeeperChildListLarge
         expr: ironkeeper_alert{check="child_list_large"} == 1
         labels: {severity: warning}
         annotations:
           summary: A child list is near jute.maxbuffer. Run ironkeeper du /
+          description: >-
+            A child list is near the server's jute.maxbuffer, beyond which clients cannot list it
+          metrics: max_child_list_bytes
           manual: guide/runbooks.md#requests-are-slow
       - alert: IronKeeperForwarderMissing
         expr: ironkeeper_alert{check="forwarder_missing"} == 1
         labels: {severity: warning}
         annotations:
           summary: The next restart would run Java. Run ironkeeper migrate again
+          description: >-
+            A migrated server needs the forwarder, and Java's launch script has lost it
           manual: reference/migration.md#the-forwarder
       - alert: IronKeeperSnapshotsNotPurged
         expr: ironkeeper_alert{check="snapshots_not_purged"} == 1
         labels: {severity: info}
         annotations:
           summary: Old snapshots accumulate. Set autopurge.purgeInterval
+          description: >-
+            There are more than 20 snapshots, and autopurge.purgeInterval is not set
+          metrics: snapshot_files
           manual: guide/runbooks.md#a-disk-is-full
       - alert: IronKeeperZxidRollover
         expr: zxids_left < 1e8
         labels: {severity: info}
         annotations:
           summary: A zxid rollover will force a change of leader
+          description: >-
+            Fewer than 100 million transactions are left before a zxid rollover forces a change of
+            leader
+          metrics: zxids_left
           manual: reference/membership.md#transfer-leadership

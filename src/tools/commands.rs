@@ -36,6 +36,7 @@ use crate::cli::program::{
 };
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
+use crate::tools::operations::reference::Section;
 use crate::{bench, server};
 
 const USAGE: &str = "usage: ironkeeper COMMAND [ARGUMENTS]";
@@ -95,6 +96,14 @@ fn table() -> Vec<&'static Subcommand> {
     all().collect()
 }
 
+fn sections() -> Vec<Section> {
+    let section = |&(title, tables): &(_, &[&'static [Subcommand]])| Section {
+        title,
+        commands: tables.iter().copied().flatten().collect(),
+    };
+    SECTIONS.iter().map(section).collect()
+}
+
 const SERVER: Subcommand = Subcommand {
     name: "server",
     summary: "run a server in the foreground",
@@ -110,6 +119,10 @@ SERVER_JVMFLAGS and JVMFLAGS. JVM options such as -Xmx1g are accepted and
 ignored. 'ironkeeper config-reference' lists the settings.",
     grammar: Grammar::Jvm,
     options: &[CONFIG],
+    exit_codes: "\
+0 after a clean stop, 1 for an unexpected error such as a client port in use, 2 for
+an invalid command line or configuration, 3 if the data cannot be accessed or loaded,
+10 for a disk error, 14 if the election port cannot be bound",
     run: |arguments| server::run(&arguments.for_server()?),
     ..Subcommand::DEFAULT
 };

@@ -6,7 +6,7 @@ use super::read;
 /// Each paragraph is a page and its figures. A row has a file in `src`, a constant, an optional
 /// divisor, and the page's text with `{}` for the value. A `Duration` counts in milliseconds.
 const FIGURES: &str = "\
-differences
+limits
 net/connection.rs EVENTS_MAX MB: leaves {} MB of watch events
 pipeline/read.rs MAX_MULTI_REPLY MB: reply exceeds {} MB
 net/connection/authentication.rs IDS_MAX KB: {} KiB of identities
@@ -14,12 +14,14 @@ net/acceptor.rs RESERVED_FILES: Only {} file descriptors
 net/handshakes.rs HANDSHAKE_TIMEOUT_MS s: handshake takes {} s
 wire/election.rs MAX_FRAME KB: `reconfig` exceeds {} KB
 admin/http/mod.rs MAX_CONNECTIONS: has {} connections
+admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
+base/memory_limit.rs RESERVED MB: after {} MB for the program
+tools/remote/admin.rs MAX_JSON_BYTES MB: JSON response may have {} MiB
+client/security.rs MAX_ANSWER_BYTES MB: word may have {} MiB
+
+differences
 server/watchdog.rs BEATS: hangs for {} s
 server/watchdog.rs LOG_BEATS: transaction log for {} s
-
-migration
-tools/commands/rehearse/backlog.rs MIN_LAG s: observer lags by {} s
-tools/commands/rehearse/backlog.rs MAX_UNMEASURED s: member responds for {} s
 
 failover
 replica/failover.rs SEARCH_HOLD_MS s: no leader after {} s
@@ -63,36 +65,42 @@ tools/operations/subtree/summary.rs MAX_STEPS million: More than {} million step
 tools/operations/subtree/finish.rs OPTIONAL_ABOVE: more than {} steps
 
 commands
-server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines
-server/logging/limiter.rs FIRST_WRITES_PER_SECOND: and {} per second
-tools/remote/options.rs MAX_TIMEOUT_SECONDS: response at most {} |
-tools/remote/options.rs DEFAULT_TIMEOUT s: | {} | | `--json`
-tools/remote/options.rs ADMIN_PORT: Port {} on each
+tools/remote/options.rs DEFAULT_TIMEOUT s: wait for a server (default: {})
 tools/remote.rs UNHEALTHY: | {} | A report
+server/exit.rs UNEXPECTED_ERROR: {} for an unexpected error
+server/exit.rs INVALID_INVOCATION: {} for an invalid command line or configuration
+server/exit.rs UNABLE_TO_ACCESS_DATADIR: {} if the data cannot
+server/exit.rs TXNLOG_ERROR: {} for a disk error
+server/exit.rs UNABLE_TO_BIND_QUORUM_PORT: {} if the election port
+
+connecting
+tools/remote/options.rs MAX_TIMEOUT_SECONDS: the maximum is {}.
+tools/remote/options.rs DEFAULT_TIMEOUT s: The default is {} seconds
+tools/remote/options.rs ADMIN_PORT: them on port {}.
+
+adminserver
 admin/commands/transfer.rs TIMEOUT s: does not lead within {} s
+admin/http/tunnel.rs LIMIT: up to {} tunnels
+replica/election/history.rs MAX_ELECTIONS: last {} elections
 
 monitoring
 base/disk_calls.rs STALL_SECONDS: disk call has taken {} s
-replica/election/history.rs MAX_ELECTIONS: last {} elections
 net/sampler.rs WINDOW_SECONDS: last {} seconds
-net/sampler.rs TARGET_SAMPLES: about {} samples
-admin/commands/usage.rs MAX_WALKS: at most {} such commands
+server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
+server/logging/limiter.rs FIRST_WRITES_AT_ONCE: up to {} such lines
+server/logging/limiter.rs FIRST_WRITES_PER_SECOND: and {} per second
+
+alerts
+base/disk_calls.rs STALL_SECONDS: disk has taken {} s
 admin/health.rs MAX_FOLLOWER_LAG: more than {} transactions behind
 admin/health.rs MAX_SNAPSHOTS: more than {} snapshots
 admin/health.rs MIN_FREE_BYTES MB: Less than {} MB is free
 tls/member.rs EXPIRY_WARNING_DAYS: within {} days
 admin/tree_scan/limits.rs WARNING_PERCENT: used {}% of its sequence
-admin/tree_scan/limits.rs ZNODES_PER_STEP: further {} znodes
-server/logging.rs MAX_MESSAGE_BYTES KB: limited to {} KiB
 
 session-secrets
 auth/session_secrets.rs MAX_ENTRIES: up to {} entries
 auth/session_secrets.rs MIN_SECRET_LENGTH: at least {} characters
-
-access-control
-tools/remote/admin.rs MAX_JSON_BYTES MB: JSON response may have {} MiB
-client/security.rs MAX_ANSWER_BYTES MB: word may have {} MiB
-admin/http/tunnel.rs LIMIT: up to {} tunnels
 
 tls
 tls/trust.rs MAX_CHAIN_LENGTH: at most {} certificates
@@ -104,21 +112,11 @@ quorum/deadlines.rs CONNECT_MS s: ends after at most {} seconds
 server/peers.rs RETRY_FOR s: ends after at most {} seconds
 quorum/election.rs QUORUM_IN_SIGHT_INTERVAL s: waits at most {} second
 
-sizing
-base/memory_limit.rs RESERVED MB: after {} MB for the program
-
 ../guide/runbooks
 admin/health.rs MIN_FREE_BYTES MB: less than {} MB is free
 
 ../guide/secure
-tls/member.rs EXPIRY_WARNING_DAYS: fires {} days before
-
-troubleshooting
-server/exit.rs UNEXPECTED_ERROR: | {} | Unexpected error
-server/exit.rs INVALID_INVOCATION: | {} | Invalid arguments
-server/exit.rs UNABLE_TO_ACCESS_DATADIR: | {} | The data directory
-server/exit.rs TXNLOG_ERROR: | {} | A disk error
-server/exit.rs UNABLE_TO_BIND_QUORUM_PORT: | {} | The election port";
+tls/member.rs EXPIRY_WARNING_DAYS: fires {} days before";
 
 /// Evaluates a `Duration`, or shifts, sums and products of numbers and the constants in `source`.
 fn evaluate(source: &str, expression: &str) -> Option<f64> {

@@ -41,6 +41,37 @@ fn sections_that_messages_and_alerts_name_exist() {
     assert_eq!(mentions(&rules).count(), rules.matches("- alert:").count(), "one for each alert");
 }
 
+/// Operators keep the rules of a release loaded after an upgrade.
+#[test]
+fn sections_that_released_alert_rules_name_exist() {
+    let sections = [
+        "guide/back-up.md#monitor-the-backup",
+        "guide/runbooks.md#a-disk-is-full",
+        "guide/runbooks.md#a-server-is-down",
+        "guide/runbooks.md#memory-is-full",
+        "guide/runbooks.md#no-server-is-ready",
+        "guide/runbooks.md#requests-are-slow",
+        "guide/runbooks.md#there-is-no-quorum",
+        "guide/secure.md#renew-the-certificates",
+        "reference/failover.md#failure-detection",
+        "reference/membership.md#transfer-leadership",
+        "reference/migration.md#the-forwarder",
+        "reference/monitoring.md#alerts",
+        "reference/monitoring.md#blocked-quorum-ports",
+        "reference/monitoring.md#stalled-disks",
+        "reference/recovery.md#recovering-members",
+        "reference/recovery.md#set-aside-files",
+        "reference/second-site.md#after-later-data-ignored-or-writes-discarded",
+        "reference/tls.md#certificate-rotation",
+        "reference/troubleshooting.md#clients",
+        "reference/troubleshooting.md#disk-space-and-latency",
+        "reference/troubleshooting.md#dynamic-reconfiguration",
+    ];
+    for section in sections {
+        assert!(link_resolves(CONTENTS, section), "the manual lacks {section}");
+    }
+}
+
 #[test]
 fn only_the_page_on_upgrading_names_earlier_releases() {
     let current: u32 = env!("CARGO_PKG_VERSION_MINOR").parse().unwrap();

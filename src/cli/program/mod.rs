@@ -97,6 +97,8 @@ pub(crate) struct Subcommand {
     pub examples: &'static [&'static str],
     pub description: &'static str,
     pub options: &'static [Opt],
+    /// What the exit codes mean. Not used for operator commands, which all have the same ones.
+    pub exit_codes: &'static str,
     pub grammar: Grammar,
     /// Must not have any effect before it returns an error.
     pub run: fn(&Arguments) -> Result<ExitCode, UsageError>,
@@ -239,6 +241,7 @@ impl Subcommand {
         examples: &[],
         description: "",
         options: &[],
+        exit_codes: "0 on success, 1 on failure, 2 for invalid arguments",
         grammar: Grammar::Getopts,
         run: |_| Ok(ExitCode::SUCCESS),
         reject: Self::report,

@@ -19,7 +19,7 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
 Installs the program, launch scripts, sample configuration, systemd unit, manual,
 man page and shell completions in DIRECTORY, which is created if necessary. An
 existing conf/zoo.cfg is kept. The other files are replaced, which is safe while
-a server is running.",
+a server is running. Pages that the manual no longer has are deleted.",
     options: &[Opt::value(
         "",
         "adopt",

@@ -38,6 +38,7 @@ deletes the older ones. LOGDIR is dataLogDir. SNAPDIR is dataDir, and defaults t
 LOGDIR. Safe while the server is running.",
     options: &[Opt::value("n", "count", "COUNT", "number of snapshots to keep, at least 3")],
     reject,
+    exit_codes: "0 on success, 1 on failure or for invalid arguments",
     run: execute,
     ..Subcommand::DEFAULT
 };

@@ -33,6 +33,7 @@ Prints the znodes and sessions in a snapshot file, which may be compressed.",
         Opt::flag("", "json", "print znode sizes as JSON, for 'ncdu -f'"),
     ],
     grammar: Grammar::Toolkit { optional_dashes: false },
+    exit_codes: "0 on success, 1 on failure, 2 for invalid arguments or an unreadable snapshot",
     run: execute,
     ..Subcommand::DEFAULT
 };
@@ -47,6 +48,7 @@ Prints the number of descendants and the total data size of ZNODE, and of each
 znode below it that has children, down to DEPTH levels. Use / for the whole tree,
 and a DEPTH of 0 for all levels.",
     grammar: Grammar::Toolkit { optional_dashes: false },
+    exit_codes: SUBCOMMAND.exit_codes,
     run: execute_summary,
     ..Subcommand::DEFAULT
 };

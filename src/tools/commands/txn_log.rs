@@ -37,6 +37,7 @@ truncated copy next to it. FILE itself is never modified.",
         command.report(error);
         ExitCode::FAILURE
     },
+    exit_codes: "0 on success, 1 on failure or for invalid arguments",
     run: execute,
 };
 

@@ -54,23 +54,24 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/guide/set-up.md"
     "conf/docs/guide/use.md"
     "conf/docs/reference/access-control.md"
+    "conf/docs/reference/adminserver.md"
     "conf/docs/reference/advisories.md"
+    "conf/docs/reference/alerts.md"
     "conf/docs/reference/backup-and-restore.md"
     "conf/docs/reference/commands.md"
     "conf/docs/reference/configuration-management.md"
     "conf/docs/reference/configuration.md"
-    "conf/docs/reference/debian-migration.md"
+    "conf/docs/reference/connecting.md"
     "conf/docs/reference/differences.md"
-    "conf/docs/reference/ensemble-id.md"
     "conf/docs/reference/failover.md"
     "conf/docs/reference/installation.md"
     "conf/docs/reference/kubernetes.md"
     "conf/docs/reference/library.md"
+    "conf/docs/reference/limits.md"
     "conf/docs/reference/membership.md"
     "conf/docs/reference/migration.md"
     "conf/docs/reference/monitoring.md"
     "conf/docs/reference/recovery.md"
-    "conf/docs/reference/removing-java.md"
     "conf/docs/reference/sasl.md"
     "conf/docs/reference/second-site.md"
     "conf/docs/reference/session-secrets.md"
@@ -85,6 +86,9 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/monitoring/dashboard.json"
     "src/storage/FORMATS.md"
 };
+/// Pages in `docs/reference` that an upgrade deletes. They are listed, because any other file
+/// there may be the operator's.
+const RETIRED_PAGES: &[&str] = &["debian-migration.md", "ensemble-id.md", "removing-java.md"];
 /// Belongs to the operator, and is never overwritten.
 const CONFIG: (&str, &str) = ("conf/zoo.cfg", include_str!("../../../conf/zoo.cfg"));
 
@@ -106,6 +110,9 @@ pub fn install(directory: &Path, commands: &[&Subcommand]) -> io::Result<()> {
     write_text(&directory.join("NOTICE"), NOTICE)?;
     for (name, text) in PAGES {
         write_text(&directory.join(in_docs(name)), &with_installed_links(text))?;
+    }
+    for name in RETIRED_PAGES {
+        remove_if_present(&directory.join("docs/reference").join(name))?;
     }
     write_text(&directory.join("share/man/man1/ironkeeper.1"), &reference::man_page(commands))?;
     let completion = directory.join("share/bash-completion/completions/ironkeeper");
@@ -154,6 +161,13 @@ fn replace_file(path: &Path, mode: u32, content: impl Read) -> io::Result<()> {
     })
 }
 
+fn remove_if_present(path: &Path) -> io::Result<()> {
+    match owner::with_file(path, |path| fs::remove_file(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,5 +187,22 @@ mod tests {
         }
         fs::remove_dir_all(&dir).unwrap();
         assert!(links > 10);
+    }
+
+    #[test]
+    fn an_upgrade_deletes_the_retired_pages_and_no_other_file() {
+        let dir = std::env::temp_dir().join(format!("ironkeeper-retired-{}", std::process::id()));
+        let reference = dir.join("docs/reference");
+        fs::create_dir_all(&reference).unwrap();
+        for name in ["ensemble-id.md", "notes.md"] {
+            fs::write(reference.join(name), "text").unwrap();
+        }
+        install(&dir, &[]).unwrap();
+        assert!(!reference.join("ensemble-id.md").exists());
+        assert!(reference.join("notes.md").exists());
+        for page in PAGES.iter().map(|(name, _)| dir.join(in_docs(name))) {
+            assert!(page.exists(), "{page:?} is both shipped and retired");
+        }
+        fs::remove_dir_all(&dir).unwrap();
     }
 }

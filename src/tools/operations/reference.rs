@@ -1,9 +1,22 @@
-//! The man page and the shell completions, generated from the command table. Pure.
+//! The man page, the manual's page on commands and the shell completions, generated from the
+//! command table. Pure.
 
 mod completion;
 mod man;
+mod markdown;
 
 use crate::cli::program::{Opt, Subcommand};
+
+/// A group of commands in the help.
+pub struct Section {
+    pub title: &'static str,
+    pub commands: Vec<&'static Subcommand>,
+}
+
+/// The manual's page on commands.
+pub fn markdown_page(sections: &[Section]) -> String {
+    markdown::page(sections)
+}
 
 /// The man page, in roff.
 pub fn man_page(commands: &[&Subcommand]) -> String {

@@ -160,9 +160,7 @@ def test_every_panel_has_data(prometheus):
 
 def test_alerts_of_the_manual_have_data(prometheus):
     prometheus, _ = prometheus
-    page = (zk.REPO / "conf/docs/reference/monitoring.md").read_text()
     names = re.findall("alert: (.*)", RULES.read_text())
-    assert re.findall(r"^\| `(IronKeeper\w+)`", page, re.MULTILINE) == names
     sides = re.findall("expr: (.*?) (?:[<>]|==) ", RULES.read_text(), re.DOTALL)
     assert len(sides) == len(names)
     assert [left for left in sides if not prometheus.query(left)] == []

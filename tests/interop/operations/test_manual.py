@@ -43,7 +43,8 @@ PREPARE_TLS = "## If the server lines have a client port"
 ROLLING_TLS = "## Enable TLS without downtime"
 UNINSTALL = "## Uninstall the tarball"
 LOCKDOWN = "## Lock down a live ensemble"
-ADMIN_ACCESS = "## AdminServer access"
+OLD_CA = "### Find who still uses an old CA"
+ADMIN_ACCESS = "## Access"
 CERTIFICATES = "## Step 2: Give each server a certificate"
 ADD, REMOVE = "## Add a server", "## Remove a server"
 ROLL_BACK = "## Roll back"
@@ -51,11 +52,11 @@ MIGRATE = "conf/docs/guide/migrate.md"
 SECURE = "conf/docs/guide/secure.md"
 SERVERS = "conf/docs/guide/servers.md"
 ACCESS_CONTROL = "conf/docs/reference/access-control.md"
+ADMINSERVER = "conf/docs/reference/adminserver.md"
 INSTALLATION = "conf/docs/reference/installation.md"
 MEMBERSHIP = "conf/docs/reference/membership.md"
-SIZING = "conf/docs/reference/sizing.md"
+LIMITS = "conf/docs/reference/limits.md"
 TLS = "conf/docs/reference/tls.md"
-QUOTA = "## Set a quota"
 # Undoes the guide's preparation for dynamic reconfiguration.
 STATIC = """
 systemctl stop zookeeper
@@ -78,7 +79,7 @@ GROW = "## Grow a standalone server"
 STANDALONE = """
 systemctl stop zookeeper
 rm -r /var/lib/zookeeper/{myid,version-2,zoo.cfg.*}
-sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled)/d' /var/lib/zookeeper/zoo.cfg
+sed -i -E '/^(dynamicConfigFile|reconfigEnabled|standaloneEnabled|db)/d' /var/lib/zookeeper/zoo.cfg
 systemctl start zookeeper
 until zkServer.sh status | grep standalone; do sleep 0.2; done
 zkCli.sh create /hello world
@@ -134,21 +135,22 @@ def test_installing_and_securing_an_ensemble(machines, network, lab, long):
     set_up(machines)
     for page in (
         INSTALLATION,
-        SIZING,
+        "conf/docs/reference/sizing.md",
         "conf/docs/guide/monitor.md",
         "conf/docs/reference/configuration.md",
         "conf/docs/reference/monitoring.md",
-        "conf/docs/reference/commands.md",
+        "conf/docs/reference/connecting.md",
+        ADMINSERVER,
     ):
-        run_page(page, machines, wanted=lambda heading: heading not in (UNINSTALL, QUOTA))
+        run_page(page, machines, wanted=lambda heading: heading not in (UNINSTALL, ADMIN_ACCESS))
     members = [(machines[name], host) for name, host in zip(ENSEMBLE, network.servers)]
     run_on(ALL_PORTS, [machine for machine, _ in members])
     assert_ports_are_open(members)
-    run_page(ACCESS_CONTROL, machines, BEFORE, wanted=lambda heading: heading != ADMIN_ACCESS)
+    run_page(ACCESS_CONTROL, machines, BEFORE)
     machines["zoo1"].run("zkCli.sh delete /orders")
     run_page(SECURE, machines)
-    run_page(TLS, machines, wanted=lambda heading: heading not in (PREPARE_TLS, ROLLING_TLS))
-    run_page(ACCESS_CONTROL, machines, wanted=lambda heading: heading == ADMIN_ACCESS)
+    run_page(TLS, machines, wanted=lambda it: it not in (PREPARE_TLS, ROLLING_TLS, OLD_CA))
+    run_page(ADMINSERVER, machines, wanted=lambda heading: heading == ADMIN_ACCESS)
     assert_ports_are_closed(members, lab)
     assert_a_new_member_is_secured(machines, network, lab)
     if long:
@@ -202,7 +204,7 @@ def test_operating_an_ensemble(machines, long):
         MEMBERSHIP, machines, BEFORE, lambda it: it != GROW if long else it == "## List the members"
     )
     run_page("conf/docs/reference/failover.md", machines, wanted=lambda _: long)
-    run_page(SIZING, machines, wanted=lambda it: it == QUOTA)
+    run_page(LIMITS, machines)
     # The package has already started an empty standalone server.
     packaged = machines["zoo5"]
     packaged.run("""cd; dpkg --install ironkeeper_*.deb
@@ -369,6 +371,9 @@ def assert_ports_are_closed(members, lab):
 def test_migration_from_java_and_rollback(machines, network):
     members = [machines[name] for name in ENSEMBLE]
     start_java(machines, network)
+    members[0].receive()
+    members[0].run("tar -xf ironkeeper-*.tar.gz")
+    run_page("conf/docs/reference/migration.md", machines, wanted=lambda it: it == "# Migration")
     get = "/opt/ironkeeper/bin/ironkeeper get /before"
     run_page(MIGRATE, machines, wanted=lambda it: it != ROLL_BACK)
     assert run_on(get, members) == ["written by Java's clients"] * 3

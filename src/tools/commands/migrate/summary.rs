@@ -21,7 +21,7 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
         };
         tasks.push(format!(
             "{first}Remove Debian's packages and the JRE only as in \
-             {home}/docs/reference/removing-java.md: purging them deletes the data"
+             {home}/docs/reference/migration.md#remove-java: purging them deletes the data"
         ));
     }
     if let Some(unit) = record.supervisor.unit().filter(|_| record.is_legacy) {

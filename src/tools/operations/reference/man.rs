@@ -30,6 +30,8 @@ fn section(command: &Subcommand) -> String {
     text += &paragraphs(&format!("For example:\n  {}", command.examples.join("\n  ")));
     if command.grammar == Grammar::Operator {
         text += ".PP\nAccepts the OPERATOR OPTIONS.\n";
+    } else {
+        text += &paragraphs(&format!("Exit codes: {}.", command.exit_codes));
     }
     text.extend(command.options.iter().map(option));
     text
