@@ -226,8 +226,8 @@ def test_debians_package(debian_host, machines, cut_power):
 
 
 def remove_java(machines, section):
-    page = "conf/docs/reference/removing-java.md"
-    run_page(page, machines, wanted=lambda it: it == f"## Remove {section}")
+    page = "conf/docs/reference/migration.md"
+    run_page(page, machines, wanted=lambda it: it == f"### Remove {section}")
     # apt would also purge whatever else needs Java on the host that runs the tests.
     machines["zoo1"].run("rm -r /usr/lib/jvm; ! type java")
 
