@@ -1,5 +1,6 @@
 """The member state applies only to the data that it was written for, and its remedies work."""
 
+import re
 import socket
 import struct
 import subprocess
@@ -180,12 +181,14 @@ def test_the_remedy_for_a_needless_recovery_order_works(lab, remedy):
     assert PENDING not in check(ordered)
 
 
-def test_empty_members_form_no_ensemble_without_autocreate(lab):
+def test_empty_members_form_no_ensemble_with_the_guides_settings(lab):
+    guide = (zk.REPO / "conf/docs/guide/set-up.md").read_text()
+    settings = dict(re.findall(r"^(db\.\w+)=(.*)$", guide, re.MULTILINE))
     ensemble, _ = stopped_ensemble(lab)
     start(*ensemble)
     kill(ensemble[1], ensemble[2])
     for server in ensemble:
-        server.flags.append("-Dzookeeper.db.autocreate=false")
+        server.config |= settings
     empty_one_at_a_time(ensemble, None)
     corruption.assert_idle_for(ensemble, 2)
     wait_logged(ensemble[3], "db.autocreate=false keeps it from forming a new ensemble")
