@@ -1,16 +1,18 @@
-"""Writes tables between their markers in the benchmark pages, and their copies into the README."""
+"""Writes tables between their markers in the benchmark pages, and from them the README's copies and
+its chart."""
 
 import re
 from collections.abc import Iterator
-from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
 
-from results import NO_FIGURE, Tables
+import chart
+from results import NO_FIGURE, Tables, medians, rounded
 from servers import REPO
 
 PAGES = ["tests/bench/README.md", "tests/bench/failure-matrix.md", "tests/bench/profile.md"]
 README = "README.md"
+CHART = "tests/bench/chart.svg"
 COPIES = REPO / "tests/bench/copies.txt"
 BLOCK = re.compile(r"<!-- figures: ([\w-]+) -->\n(.*?)<!-- end -->", re.DOTALL)
 NUMBER = r"\d+(?:[,.]\d+)*"
@@ -38,19 +40,10 @@ def published() -> Tables:
     return dict(block for page in PAGES for block in BLOCK.findall((REPO / page).read_text()))
 
 
-def rounded(value: Decimal) -> str:
-    """To two significant digits."""
-    return f"{Decimal(f'{value:.2g}').normalize():,f}"
-
-
 def figures(copy: Copy, table: str) -> list[str]:
     if not table:
         return [NO_FIGURE] * copy.text.count("{}")
-    lines = (line for line in table.splitlines() if line.startswith("|"))
-    titles, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in lines)
-    row = {row[0]: row for row in rows}[copy.row]
-    parts = [part for column in copy.columns for part in row[titles.index(column)].split(" / ")]
-    return [rounded(Decimal(part.split()[0].replace(",", "")) / copy.divisor) for part in parts]
+    return [rounded(value / copy.divisor) for value in medians(table, copy.row, copy.columns)]
 
 
 def with_copy(readme: str, copy: Copy, values: list[str]) -> str:
@@ -68,7 +61,7 @@ def with_copy(readme: str, copy: Copy, values: list[str]) -> str:
 
 
 def rewritten(tables: Tables) -> dict[str, str]:
-    """The text of each page and of the README with these tables, which must fill all markers."""
+    """The text of each page, the README and the chart. The tables must fill all markers."""
     if unmatched := tables.keys() ^ published().keys():
         raise ValueError(f"tables without markers, or the reverse: {', '.join(sorted(unmatched))}")
 
@@ -79,7 +72,13 @@ def rewritten(tables: Tables) -> dict[str, str]:
     readme = (REPO / README).read_text()
     for copy in copies():
         readme = with_copy(readme, copy, figures(copy, tables[copy.table]))
-    return texts | {README: readme}
+    return texts | {README: readme, CHART: chart.svg(tables)}
+
+
+def outdated() -> list[str]:
+    """The files that do not agree with the published tables."""
+    texts = rewritten(published())
+    return [file for file, text in texts.items() if (REPO / file).read_text() != text]
 
 
 def write(tables: Tables, root: Path) -> list[Path]:

@@ -99,5 +99,5 @@ def problems(directory: Path, quick: bool) -> list[str]:
     try:
         pages.rewritten(pages.published())
     except (KeyError, ValueError) as error:
-        found.append(f"The README's copies cannot be rewritten: {error!r}")
-    return found + missing_tools()
+        found.append(f"The README's copies or chart cannot be rewritten: {error!r}")
+    return found

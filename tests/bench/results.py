@@ -1,9 +1,10 @@
-"""Collects figures in alternating rounds, formats them as Markdown tables, and finds those in which
-Java leads."""
+"""Collects figures in alternating rounds, formats them as Markdown tables, reads them back, and
+finds those in which Java leads."""
 
 import operator
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from decimal import Decimal
 from statistics import median
 from typing import Any, NamedTuple
 
@@ -11,6 +12,7 @@ TITLES = {
     "java": "Java 3.9.5",
     "tuned": "Java, tuned",
     "etcd": "etcd",
+    "keeper": "ClickHouse Keeper",
     "before": "before",
     "ours": "IronKeeper",
     "floor": "floor",
@@ -94,6 +96,20 @@ def comparison(rounds: Rounds, names: list[str], with_ratios: bool = True) -> st
         rows.append([name, *map(with_range, columns)])
     ratios = [f"ratio to {TITLES[kind]}" if len(others) > 1 else "ratio" for kind in others]
     return markdown(["", *(TITLES[kind] for kind in kinds), *ratios], rows)
+
+
+def medians(table: str, row: str, columns: Sequence[str]) -> list[Decimal]:
+    """Reads cells of a Markdown table. One of the form "Java / IronKeeper" gives two figures."""
+    lines = (line for line in table.splitlines() if line.startswith("|"))
+    titles, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in lines)
+    cells = {cells[0]: cells for cells in rows}[row]
+    parts = [part for column in columns for part in cells[titles.index(column)].split(" / ")]
+    return [Decimal(part.split()[0].replace(",", "")) for part in parts]
+
+
+def rounded(value: Decimal) -> str:
+    """To two significant digits."""
+    return f"{Decimal(f'{value:.2g}').normalize():,f}"
 
 
 def java_leads(rounds: Rounds) -> list[str]:

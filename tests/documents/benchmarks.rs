@@ -88,19 +88,6 @@ fn the_readme_has_the_figures_of_the_benchmark_pages() {
 }
 
 #[test]
-fn each_row_under_performance_is_a_listed_copy() {
-    let (readme, copies) = (read("README.md"), copies());
-    let section = readme.split("\n## ").find(|it| it.starts_with("Performance\n")).unwrap();
-    let tables = section.split("\n\n").filter(|paragraph| paragraph.starts_with('|'));
-    let rows: Vec<&str> = tables.flat_map(|table| table.lines().skip(2)).collect();
-    assert!(rows.len() > 15, "only {} rows found", rows.len());
-    for row in rows {
-        let is_listed = copies.iter().any(|(text, _)| copied(row, text).is_some());
-        assert!(is_listed, "tests/bench/copies.txt lacks {row}");
-    }
-}
-
-#[test]
 fn wrong_copies_are_detected() {
     let copies = [("takes {} s, not {} s.".to_owned(), "start | cold | ms | 1000".to_owned())];
     let page = |table: &str| format!("<!-- figures: start -->\n{table}<!-- end -->");

@@ -108,7 +108,7 @@ BEFORE = {
     # The release tarball stands in for a checkout, which these machines cannot build.
     "## Getting started": ("tar -xf ironkeeper-*.tar.gz\ncd ironkeeper-0.9.0", ["zoo4"]),
     # Undoes the README's addition to PATH.
-    "## Compatibility": ("PATH=${PATH#*/target/release:}", ["zoo4"]),
+    "## Limits": ("PATH=${PATH#*/target/release:}", ["zoo4"]),
     "## Enable dynamic reconfiguration": (STATIC, ENSEMBLE),
     "### An ACL locks an application out": ("zkCli.sh create /orders a digest:lost:x:a", ["zoo1"]),
 }
