@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::damage::Damage;
 use super::disk::{self, Disk};
 use super::error::{Result, StorageError};
 use super::layout;
@@ -29,7 +30,7 @@ pub fn read(disk: &dyn Disk, snap_dir: &Path, name: &str) -> Result<Option<i64>>
     let line = text.lines().next().unwrap_or_default();
     match line.parse() {
         Ok(epoch) => Ok(Some(epoch)),
-        Err(_) => Err(StorageError::Epoch(format!("Found {line:?} in {}", path.display()))),
+        Err(_) => Err(Damage::InvalidEpoch { path, line: line.to_owned() }.into()),
     }
 }
 
@@ -68,10 +69,7 @@ pub fn load(disk: &dyn Disk, snap_dir: &Path, last_zxid: i64) -> Result<Epochs> 
     }
     let accepted = read_or_create(disk, snap_dir, ACCEPTED, of_zxid.max(current))?;
     if accepted < current {
-        return Err(StorageError::Epoch(format!(
-            "The accepted epoch, {accepted:x} is less than the current epoch, {current:x}, in {}",
-            snap_dir.display()
-        )));
+        return Err(Damage::AcceptedEpochBehind { dir: snap_dir.into(), accepted, current }.into());
     }
     Ok(Epochs { accepted, current })
 }
@@ -113,10 +111,7 @@ fn explained_current(disk: &dyn Disk, dir: &Path, current: i64, last_zxid: i64) 
             log::info!("Interrupted synchronization at zxid 0x{last_zxid:x}. Keeping currentEpoch");
             Ok(current)
         }
-        _ => Err(StorageError::Epoch(format!(
-            "The current epoch, {current:x}, is older than the last zxid, 0x{last_zxid:x}, in {}",
-            dir.display()
-        ))),
+        _ => Err(Damage::EpochBehindLog { dir: dir.into(), current, last_zxid }.into()),
     }
 }
 

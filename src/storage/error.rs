@@ -5,6 +5,8 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::damage::Damage;
+
 pub type Result<T> = std::result::Result<T, StorageError>;
 
 pub(super) const WATERMARK_FILE: &str = "highWatermark";
@@ -25,8 +27,8 @@ pub enum StorageError {
     NoSnapshot { dir: PathBuf, last_logged: i64 },
     /// A snapshot is of no use, and nothing else has all that it held.
     NoValidSnapshot { dir: PathBuf, zxid: i64, why: String },
-    /// The epoch files or the high watermark contradict the database or each other.
-    Epoch(String),
+    /// A state file is missing, or contradicts the database or another file.
+    Damage(Damage),
     /// The log cannot be cut to this zxid.
     Truncate { dir: PathBuf, zxid: i64, why: String },
 }
@@ -47,6 +49,12 @@ impl StorageError {
         let mut text = self.to_string();
         text.truncate(text.rfind(ADVICE).unwrap_or(text.len()));
         text
+    }
+}
+
+impl From<Damage> for StorageError {
+    fn from(damage: Damage) -> Self {
+        Self::Damage(damage)
     }
 }
 
@@ -98,7 +106,7 @@ impl fmt::Display for StorageError {
                  permissions; otherwise {RESYNC}",
                 dir.display()
             ),
-            Self::Epoch(text) => write!(f, "{text}{ADVICE}{RESYNC}"),
+            Self::Damage(damage) => write!(f, "{damage}{ADVICE}{RESYNC}"),
             Self::Truncate { dir, zxid, why } => {
                 let dir = dir.display();
                 write!(

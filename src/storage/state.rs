@@ -2,7 +2,6 @@
 //! copy, `ensembleId`, `epochFloor`, `restoreTarget`, `sessionKey` and `standaloneAfter`.
 //! `startup.rs` has their joint invariants.
 
-pub(super) mod damage;
 pub mod ensemble_id;
 pub(super) mod epoch_floor;
 pub(crate) mod last_log;

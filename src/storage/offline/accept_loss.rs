@@ -1,14 +1,14 @@
 //! Accepts data loss at the operator's request: keeps the longest consistent prefix of the history.
 //! Transactions after a gap are not applied, because the result would be a tree that never existed.
 
+use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
 use crate::storage::error::{Result, StorageError};
 use crate::storage::log_reader::{LogCursor, files_after, log_files};
 use crate::storage::recovery::is_first;
 use crate::storage::snap_store::SnapshotFile;
-use crate::storage::state::damage::Damage;
 use crate::storage::state::epoch_floor;
-use crate::storage::state::last_log::{Mismatch, Problem};
+use crate::storage::state::last_log::Mismatch;
 use crate::storage::state::member_state::Scope;
 use crate::storage::state::watermark::{self, Watermark};
 use crate::storage::{epoch, layout, set_aside, snap_store};
@@ -20,7 +20,7 @@ use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};
 pub(crate) struct Salvage {
     pub tree: DataTree,
     /// What is wrong with the logs or snapshots; `None` if the tree holds all that they do.
-    pub damage: Option<Damage>,
+    pub damage: Option<StorageError>,
 }
 
 impl DataDir<'_> {
@@ -62,14 +62,15 @@ impl DataDir<'_> {
                 self.without_logs(mismatch)
             }
             (Ok(recovered), _) => {
-                Ok(Salvage { tree: recovered.tree, damage: mismatch.map(Damage::Directories) })
+                let damage = mismatch.map(|it| it.as_damage().into());
+                Ok(Salvage { tree: recovered.tree, damage })
             }
             (Err(error), _) if self.is_damage(&error) => {
                 let limit =
                     if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
                 Ok(Salvage {
                     tree: self.consistent_prefix(limit, &watermark)?,
-                    damage: Some(Damage::Unreadable(error)),
+                    damage: Some(error),
                 })
             }
             (Err(error), _) => Err(error),
@@ -78,7 +79,7 @@ impl DataDir<'_> {
 
     fn without_logs(&self, mismatch: &Mismatch) -> Result<Salvage> {
         let tree = self.consistent_prefix(0, &Watermark::default())?;
-        Ok(Salvage { tree, damage: Some(Damage::Directories(mismatch.clone())) })
+        Ok(Salvage { tree, damage: Some(mismatch.as_damage().into()) })
     }
 
     fn consistent_prefix(&self, limit: i64, watermark: &Watermark) -> Result<DataTree> {

@@ -16,10 +16,11 @@ mod truncation;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-pub(crate) use self::mismatch::{Mismatch, Problem};
+pub(crate) use self::mismatch::Mismatch;
 pub(in crate::storage) use self::mismatch::{check, is_superseded, record_absent};
 pub(in crate::storage) use self::truncation::Truncation;
 use super::Mode;
+use crate::storage::damage::LAST_LOG_COPY;
 use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
@@ -28,7 +29,7 @@ use crate::storage::snap_store;
 use crate::storage::state_file::{self, Durability};
 
 const FILE_NAME: &str = "lastLog";
-const COPY_NAME: &str = "lastLog.copy";
+const COPY_NAME: &str = LAST_LOG_COPY;
 
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
 const IDENTIFYING_BYTES: usize = 28;

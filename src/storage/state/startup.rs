@@ -20,10 +20,10 @@
 use std::path::PathBuf;
 
 use super::Mode;
-use super::damage::Damage;
-use super::last_log::{Mismatch, Problem};
+use super::last_log::Mismatch;
 use super::member_state::{self, MemberState};
 use super::watermark::{self, Watermark};
+use crate::storage::damage::{Damage, Problem};
 use crate::storage::epoch::{ACCEPTED, CURRENT};
 use crate::storage::error::{Result, StorageError};
 use crate::wire::data_report::Condition;
@@ -78,7 +78,8 @@ pub(in crate::storage) enum Warning {
 pub(in crate::storage) enum Obstacle {
     /// An earlier run has found damage, and the member has not resynced since.
     Recovering,
-    Damage(Damage),
+    /// The error proves that data is lost.
+    Damage(StorageError),
     /// The operator has to act. Nothing is recorded.
     Refusal(StorageError),
 }
@@ -88,8 +89,14 @@ impl From<StorageError> for Obstacle {
     fn from(error: StorageError) -> Self {
         match error {
             StorageError::Io { .. } | StorageError::Datadir(_) => Self::Refusal(error),
-            _ => Self::Damage(Damage::Unreadable(error)),
+            _ => Self::Damage(error),
         }
+    }
+}
+
+impl From<Damage> for Obstacle {
+    fn from(damage: Damage) -> Self {
+        Self::Damage(damage.into())
     }
 }
 
@@ -175,7 +182,7 @@ impl Files {
             true => &[],
         };
         match required.iter().find(|name| !self.has(name)) {
-            Some(name) => Err(Obstacle::Damage(Damage::MissingFile(self.snap_dir.join(name)))),
+            Some(name) => Err(Damage::MissingFile(self.snap_dir.join(name)).into()),
             None => Ok(()),
         }
     }
@@ -184,10 +191,10 @@ impl Files {
     fn check_epoch(&self, current: i64, joined: i64) -> Check {
         let dir = self.snap_dir.clone();
         if current < joined {
-            return Err(Obstacle::Damage(Damage::EpochBehind { dir, current, joined }));
+            return Err(Damage::EpochBehind { dir, current, joined }.into());
         }
         if current > 0 && !self.has_snapshot && self.newest_log.is_none() {
-            return Err(Obstacle::Damage(Damage::EpochWithoutData { dir, current }));
+            return Err(Damage::EpochWithoutData { dir, current }.into());
         }
         Ok(())
     }
@@ -202,7 +209,7 @@ impl Files {
             Problem::MissingSnapshots => self.newest_log > Some(0),
         };
         match self.mismatch.clone().filter(is_damage) {
-            Some(mismatch) => Err(Obstacle::Damage(Damage::Directories(mismatch))),
+            Some(mismatch) => Err(mismatch.as_damage().into()),
             None => Ok(()),
         }
     }

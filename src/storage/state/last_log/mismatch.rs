@@ -4,7 +4,8 @@
 
 use std::fmt;
 
-use super::{COPY_NAME, LogId, LogState, Record, copy_path, record_path};
+use super::{LogId, LogState, Record, copy_path, record_path};
+use crate::storage::damage::{Damage, Problem};
 use crate::storage::disk::Disk;
 use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
@@ -14,17 +15,6 @@ use crate::tree::LoadOptions;
 use crate::wire::{Reader, Record as _, TxnRecord};
 
 const ABSENT_NAME: &str = "lastLog.absent";
-
-/// How the directories contradict the record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Problem {
-    /// The logs lack the transaction with this zxid.
-    MissingLog(i64),
-    /// The logs have another transaction with this zxid.
-    ForeignLog(i64),
-    /// `dataLogDir` has been used, but `dataDir` has no snapshot.
-    MissingSnapshots,
-}
 
 /// Files that contradict the record.
 #[derive(Debug, Clone)]
@@ -45,6 +35,16 @@ impl Mismatch {
     /// Whether another history was copied into the server's own directories.
     pub fn is_import(&self) -> bool {
         self.has_own_dirs && matches!(self.problem, Problem::ForeignLog(_))
+    }
+
+    pub fn as_damage(&self) -> Damage {
+        let log_dir = self.layout.log_dir();
+        match self.problem {
+            Problem::MissingLog(zxid) if self.is_misplaced => {
+                Damage::MisplacedLog { zxid, found_in: self.layout.data_log_dir.clone(), log_dir }
+            }
+            problem => Damage::Directories { problem, snap_dir: self.layout.snap_dir(), log_dir },
+        }
     }
 
     /// The error of a server that has no peer to resync from.
@@ -93,32 +93,7 @@ impl Mismatch {
 
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let snap_dir = self.layout.snap_dir();
-        let log_dir = self.layout.log_dir();
-        let snap_dir = snap_dir.display();
-        let log_dir = log_dir.display();
-        match self.problem {
-            Problem::MissingLog(zxid) if self.is_misplaced => write!(
-                f,
-                "Missing transaction log: log.{zxid:x} is in {}, but logs belong in its \
-                 subdirectory version-2. Before a start, move log.* and {COPY_NAME} to {log_dir}",
-                self.layout.data_log_dir.display()
-            ),
-            Problem::MissingLog(zxid) => write!(
-                f,
-                "Missing transaction log: the data in {snap_dir} had log.{zxid:x}, which is \
-                 missing or empty in {log_dir}"
-            ),
-            Problem::ForeignLog(zxid) => write!(
-                f,
-                "Foreign transaction log: transaction {zxid:#x} in {log_dir} is not the one that \
-                 was logged for the data in {snap_dir}"
-            ),
-            Problem::MissingSnapshots => write!(
-                f,
-                "Missing snapshots: a server has used {log_dir}, but {snap_dir} has no snapshot"
-            ),
-        }
+        self.as_damage().fmt(f)
     }
 }
 
