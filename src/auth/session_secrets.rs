@@ -32,7 +32,7 @@ enum Entry {
 
 /// Has at least one entry.
 #[derive(Clone)]
-pub(crate) struct SessionSecrets(Vec<Entry>);
+pub struct SessionSecrets(Vec<Entry>);
 
 /// Which entry a password is from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,7 +114,7 @@ impl Default for SessionSecrets {
 }
 
 impl SessionSecrets {
-    pub fn parse(file: &[u8]) -> Result<Self, SecretFileError> {
+    pub(crate) fn parse(file: &[u8]) -> Result<Self, SecretFileError> {
         let text = properties::decode(file).replace("\r\n", "\n");
         let lines = (1..).zip(text.split(['\r', '\n']).map(str::trim_ascii));
         let entries = lines
@@ -127,11 +127,11 @@ impl SessionSecrets {
         }
     }
 
-    pub fn issue(&self, session: i64) -> [u8; 16] {
+    pub(crate) fn issue(&self, session: i64) -> [u8; 16] {
         self.0[0].password(session)
     }
 
-    pub fn verify(&self, session: i64, password: &[u8]) -> Verdict {
+    pub(crate) fn verify(&self, session: i64, password: &[u8]) -> Verdict {
         match self.0.iter().position(|it| constant_time_eq(&it.password(session), password)) {
             Some(0) => Verdict::Current,
             Some(_) => Verdict::Old,
@@ -139,16 +139,16 @@ impl SessionSecrets {
         }
     }
 
-    pub fn has_secret(&self) -> bool {
+    pub(crate) fn has_secret(&self) -> bool {
         self.0.iter().any(|entry| matches!(entry, Entry::Secret(_)))
     }
 
-    pub fn accepts_java(&self) -> bool {
+    pub(crate) fn accepts_java(&self) -> bool {
         self.0.iter().any(|entry| matches!(entry, Entry::Java))
     }
 
     /// Names for the entries that are safe to publish.
-    pub fn fingerprints(&self) -> Vec<String> {
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
         self.0.iter().map(Entry::fingerprint).collect()
     }
 }

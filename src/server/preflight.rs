@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, fs, thread};
 
-use super::boot;
-use crate::auth::{AuthSchemes, EnforceAuth};
+use super::{boot, secret_file};
+use crate::auth::{AuthSchemes, EnforceAuth, SessionSecrets};
 use crate::config::{Address, Config, ConfigError, QuorumConfig, WILDCARD};
 use crate::peer::security::PeerSecurity;
 use crate::quorum::stored_membership::{self, Choice, Configured, MissingVoters};
@@ -48,6 +48,7 @@ pub(super) struct ClientSecurity {
     pub tls: Option<Arc<tls::Server>>,
     pub auth: AuthSchemes,
     pub enforce: Option<EnforceAuth>,
+    pub session_secrets: SessionSecrets,
 }
 
 /// Runs every check that needs neither the data nor a port. A failure has at least one error.
@@ -62,15 +63,22 @@ pub(crate) fn run(config: &Config) -> Result<Security, Vec<StartError>> {
     errors.extend(boot::check_own_id(config).err().map(StartError::NotAMember));
     let auth = authentication(config).map_err(|e| errors.push(StartError::Authentication(e)));
     match (tls, https, peers, auth) {
-        (Ok(tls), Ok(https), Ok(peers), Ok((auth, enforce))) if errors.is_empty() => {
+        (Ok(tls), Ok(https), Ok(peers), Ok((auth, enforce, session_secrets)))
+            if errors.is_empty() =>
+        {
             let tls = tls.or_else(|| boot::client_tls_for_reconfig(config));
-            Ok(Security { clients: ClientSecurity { tls, auth, enforce }, https, peers })
+            let clients = ClientSecurity { tls, auth, enforce, session_secrets };
+            Ok(Security { clients, https, peers })
         }
         _ => Err(errors),
     }
 }
 
-fn authentication(config: &Config) -> Result<(AuthSchemes, Option<EnforceAuth>), String> {
+fn authentication(
+    config: &Config,
+) -> Result<(AuthSchemes, Option<EnforceAuth>, SessionSecrets), String> {
+    let session_secrets = secret_file::load(config).map_err(|error| error.to_string())?;
+    secret_file::announce(config, &session_secrets);
     let auth = boot::auth_registry(config)?;
     let enforce = EnforceAuth::new(
         config.session_require_client_sasl_auth,
@@ -78,7 +86,7 @@ fn authentication(config: &Config) -> Result<(AuthSchemes, Option<EnforceAuth>),
         config.enforce_auth_schemes.as_deref(),
         &auth,
     )?;
-    Ok((auth, enforce))
+    Ok((auth, enforce, session_secrets))
 }
 
 fn warn_if_root(layout: &Layout) {

@@ -84,7 +84,7 @@ fn status(context: &AdminContext) -> Fields {
         ("data_limit_bytes", Json::optional(limit.total().map(|_| limit.data()))),
         ("config_writable", Json::Flag(is_writable)),
         ("session_key", Json::optional(key_phase)),
-        ("session_secrets", Json::list(context.auth.session_secrets.fingerprints())),
+        ("session_secrets", Json::list(context.session_secrets.fingerprints())),
         ("old_session_passwords", Json::optional(old_passwords)),
         ("blocked_quorum_ports", Json::List(blocked.collect())),
     ];

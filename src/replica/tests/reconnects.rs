@@ -9,7 +9,7 @@ const OTHER: ConnId = ConnId(8);
 fn with_secrets(secrets: &SessionSecrets) -> Bench {
     leader(|settings| {
         settings.quorum = None;
-        Arc::get_mut(&mut settings.auth).unwrap().session_secrets = secrets.clone();
+        settings.session_secrets = secrets.clone();
     })
 }
 
