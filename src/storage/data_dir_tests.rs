@@ -9,7 +9,7 @@ use crate::storage::log_reader::RawTxn;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RealDisk, SnapshotOptions, TxnLog};
-use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions, Values};
+use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
 use crate::wire::txn::CreateTxn;
 use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
 
@@ -39,13 +39,7 @@ impl Member {
     }
 
     fn dir(&self) -> DataDir<'_> {
-        DataDir {
-            disk: &self.disk,
-            layout: &self.layout,
-            options: &self.options,
-            values: &Values::All,
-            clock: &|| 0,
-        }
+        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
     }
 
     fn open(&self) -> (Condition, i64) {

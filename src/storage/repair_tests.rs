@@ -621,7 +621,7 @@ fn the_size_of_a_compressed_snapshot_does_not_bound_its_memory() {
     let (store, tree) = (Store::new(), builder.finish(8, None).unwrap().freeze());
     let options = SnapshotOptions { compression: Compression::Gzip, ..SnapshotOptions::default() };
     let file = snap_store::save(&store.mem, &path(""), &tree, options).unwrap();
-    let memory = snap_store::memory_above(&store.mem, &file.path, &Values::All, 40_000).unwrap();
+    let memory = snap_store::memory_above(&store.mem, &file.path, Values::All, 40_000).unwrap();
     assert!(memory > Some(50_000), "{memory:?}");
 }
 

@@ -244,7 +244,7 @@ impl DataTree {
             ..StatPersisted::default()
         };
         let mut buffer = Default::default();
-        let data = self.values.stored(new.path, new.data, &mut buffer);
+        let data = self.options.values.stored(new.path, new.data, &mut buffer);
         let Some(id) = self.add_node(parent, new.path, name, data, acl, &stat) else {
             self.acls.release(acl);
             self.find_created(new);
@@ -335,7 +335,7 @@ impl DataTree {
         let (old_len, version) = (old.data_len() as i64, txn.version);
         let stat = StatPersisted { mtime: time, mzxid: zxid, version, ..old.persisted() };
         let mut buffer = Default::default();
-        let data = self.values.stored(&txn.path, txn.data.as_deref(), &mut buffer);
+        let data = self.options.values.stored(&txn.path, txn.data.as_deref(), &mut buffer);
         self.replace_data(id, &txn.path, data, &stat);
         if let Some(target) = quota::target_of(&txn.path, quota::STATS)
             && self.quota_prefix(target) == Some(target)

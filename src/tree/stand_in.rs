@@ -10,12 +10,12 @@ const LEN: usize = 8;
 const CRC_POLYNOMIAL: u32 = 0xedb8_8320;
 
 /// The values that a tree keeps.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Values {
     All,
     None,
     /// Those of this znode, its ancestors and its descendants.
-    Around(Box<str>),
+    Around(&'static str),
 }
 
 impl Values {
@@ -79,8 +79,8 @@ mod tests {
         ["", "/a", "/a/b", "/a/bb", "/é", "/a/b/c", "/zookeeper", "/zookeeper/config"];
 
     /// Loads and changes a tree. Also returns its digest and real size after each step.
-    fn replayed(values: &Values) -> (DataTree, Vec<(i64, usize)>) {
-        let mut builder = TreeBuilder::with(TreeOptions::default().keeping(values));
+    fn replayed(values: Values) -> (DataTree, Vec<(i64, usize)>) {
+        let mut builder = TreeBuilder::new(TreeOptions { values, ..TreeOptions::default() });
         for path in PATHS {
             builder.add_node(path, Some(&[7; 2000]), -1, &Default::default()).unwrap();
         }
@@ -113,12 +113,12 @@ mod tests {
     fn only_the_values_differ_from_the_real_tree() {
         let rows: [(Values, &[&str]); 3] = [
             (Values::None, &["", "/a", "/a/b", "/a/bb", "/a/b/c", "/zookeeper"]),
-            (Values::Around("/a/b".into()), &["/a/bb", "/zookeeper"]),
-            (Values::Around("/".into()), &[]),
+            (Values::Around("/a/b"), &["/a/bb", "/zookeeper"]),
+            (Values::Around("/"), &[]),
         ];
         for (values, replaced) in rows {
-            let (tree, sums) = replayed(&values);
-            let (real, real_sums) = replayed(&Values::All);
+            let (tree, sums) = replayed(values);
+            let (real, real_sums) = replayed(Values::All);
             assert_eq!(sums, real_sums);
             assert_eq!(tree.memory_bytes_with_values(), real.memory_bytes());
             assert!(real.freeze().has_data() && !tree.freeze().has_data());

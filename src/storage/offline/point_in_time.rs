@@ -12,7 +12,7 @@ use crate::storage::log_reader::{LogCursor, RawTxn, files_after, log_files};
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::state::watermark::Watermark;
 use crate::storage::{disk, recovery, set_aside, snapshot};
-use crate::tree::{DataTree, LoadOptions};
+use crate::tree::{DataTree, TreeOptions};
 use crate::wire::{
     DecodeError, Record, Txn, TxnRecord, counter_of, epoch_of, follows, path, time_of,
 };
@@ -262,7 +262,7 @@ impl History {
         &self,
         disk: &dyn Disk,
         zxid: Option<i64>,
-        options: LoadOptions<'_>,
+        options: TreeOptions,
     ) -> Result<State> {
         let mut state = self.replay_to(disk, zxid, options)?;
         for (last, next) in std::mem::take(&mut state.replay.unproven) {
@@ -279,12 +279,7 @@ impl History {
     }
 
     /// Tries older snapshots if one is corrupt, or fuzzy beyond the target.
-    fn replay_to(
-        &self,
-        disk: &dyn Disk,
-        zxid: Option<i64>,
-        options: LoadOptions<'_>,
-    ) -> Result<State> {
+    fn replay_to(&self, disk: &dyn Disk, zxid: Option<i64>, options: TreeOptions) -> Result<State> {
         let mut first = None;
         let mut unreadable = 0;
         for file in self.snapshots.iter().filter(|file| zxid.is_none_or(|z| file.zxid <= z)) {
@@ -308,7 +303,7 @@ impl History {
         disk: &dyn Disk,
         file: &SnapshotFile,
         target: Option<i64>,
-        options: LoadOptions<'_>,
+        options: TreeOptions,
     ) -> Result<State> {
         let mut replay = Replay::new(load(disk, file, options)?);
         let mut cursor = self.cursor_after(file.zxid);
@@ -371,7 +366,7 @@ impl History {
         &self,
         disk: &dyn Disk,
         (last, next): (i64, i64),
-        options: LoadOptions<'_>,
+        options: TreeOptions,
     ) -> Result<()> {
         if self.is_adjacent(last, next)? {
             return Ok(());
@@ -400,12 +395,7 @@ impl History {
     }
 
     /// The last zxid up to `zxid`, and the first one after it, whose states can be verified.
-    pub fn nearest(
-        &self,
-        disk: &dyn Disk,
-        zxid: i64,
-        options: LoadOptions<'_>,
-    ) -> [Option<i64>; 2] {
+    pub fn nearest(&self, disk: &dyn Disk, zxid: i64, options: TreeOptions) -> [Option<i64>; 2] {
         let is_exact =
             |zxid: &i64| self.state_at(disk, Some(*zxid), options).is_ok_and(|it| it.is_exact);
         let reached = |file| self.reached_from(disk, file, options).into_iter().flatten();
@@ -422,7 +412,7 @@ impl History {
         &self,
         disk: &dyn Disk,
         file: &SnapshotFile,
-        options: LoadOptions<'_>,
+        options: TreeOptions,
     ) -> Option<impl Iterator<Item = i64>> {
         let mut replay = Replay::new(load(disk, file, options).ok()?);
         let mut cursor = self.cursor_after(file.zxid);
@@ -468,8 +458,8 @@ fn hides_nothing(tree: &DataTree, txn: &Txn) -> bool {
     }
 }
 
-fn load(disk: &dyn Disk, file: &SnapshotFile, options: LoadOptions<'_>) -> Result<DataTree> {
-    snap_store::load_with(disk, file, options)
+fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> Result<DataTree> {
+    snap_store::load(disk, file, options)
         .map_err(|error| HistoryError::Snapshot(file.path.clone(), error))
 }
 
@@ -523,15 +513,11 @@ impl Position {
 }
 
 /// Loads a single snapshot. If its name has no zxid, its trailer must have one.
-pub(crate) fn load_snapshot(
-    disk: &dyn Disk,
-    path: &Path,
-    options: LoadOptions<'_>,
-) -> Result<State> {
+pub(crate) fn load_snapshot(disk: &dyn Disk, path: &Path, options: TreeOptions) -> Result<State> {
     let zxid = path.file_name().and_then(|name| layout::snapshot_zxid(name.to_str()?));
     let file = SnapshotFile { zxid: 0, path: path.into(), size: 0 };
     let tree = snap_store::unpacked(disk, &file)
-        .and_then(|input| snapshot::read_with(input, zxid, options));
+        .and_then(|input| snapshot::read_file(input, zxid, options));
     let mut replay = Replay::new(tree.map_err(|error| HistoryError::Snapshot(file.path, error))?);
     Ok(State { is_exact: replay.verify()?, replay })
 }

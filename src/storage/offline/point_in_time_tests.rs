@@ -6,7 +6,7 @@ use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
 use crate::storage::state::restore_target::Target;
 use crate::storage::{LogOptions, MemberState, RecoveryOptions, SnapshotOptions, TxnLog, epoch};
-use crate::tree::{TreeBuilder, TreeOptions, Values, ZxidDigest};
+use crate::tree::{TreeBuilder, TreeOptions, ZxidDigest};
 use crate::wire::txn::{CloseSessionTxn, CreateTxn, SetAclTxn, SetDataTxn};
 use crate::wire::{Acl, StatPersisted, Txn, TxnDigest, TxnHeader, code, epoch_start};
 
@@ -60,10 +60,7 @@ fn history(disk: &MemDisk) -> History {
 }
 
 fn tree_at(disk: &MemDisk, zxid: Option<i64>) -> Result<DataTree> {
-    Ok(history(disk)
-        .state_at(disk, zxid, TreeOptions::default().keeping(&Values::All))?
-        .replay
-        .tree)
+    Ok(history(disk).state_at(disk, zxid, TreeOptions::default())?.replay.tree)
 }
 
 fn created(tree: &DataTree) -> usize {
@@ -101,7 +98,7 @@ fn a_time_is_located_between_two_transactions() {
 
 #[test]
 fn a_gap_at_the_end_of_an_epoch_is_found_and_its_neighbours_are_named() {
-    let options = TreeOptions::default().keeping(&Values::All);
+    let options = TreeOptions::default();
     for snapshot in [None, Some(FIRST + 4), Some(SECOND)] {
         let disk = disk();
         if let Some(zxid) = snapshot {
@@ -134,7 +131,7 @@ fn start_epoch(disk: &MemDisk, epoch: i64, txn: Txn, has_digest: bool) -> (i64, 
 
 #[test]
 fn without_digests_a_new_epoch_is_unproven_and_a_skipped_one_is_refused() {
-    let (disk, options) = (disk(), TreeOptions::default().keeping(&Values::All));
+    let (disk, options) = (disk(), TreeOptions::default());
     let boundary = start_epoch(&disk, 3, Txn::Error(-101), false);
     assert!(matches!(tree_at(&disk, Some(epoch_start(3))), Err(HistoryError::Unproven { .. })));
     assert_eq!(history(&disk).state_at(&disk, None, options).unwrap().replay.unproven, [boundary]);
@@ -166,11 +163,7 @@ fn a_transaction_that_can_hide_a_gap_proves_nothing() {
     ] {
         let disk = disk();
         let boundary = start_epoch(&disk, 3, txn, true);
-        let proof = history(&disk).prove_adjacent(
-            &disk,
-            boundary,
-            TreeOptions::default().keeping(&Values::All),
-        );
+        let proof = history(&disk).prove_adjacent(&disk, boundary, TreeOptions::default());
         assert_eq!(proof.is_ok(), is_proof);
     }
 }
@@ -224,11 +217,7 @@ fn a_fuzzy_snapshot_is_avoided_for_points_that_it_has_passed() {
     snap_store::save(&disk, &dirs().snap_dir(), &fuzzy, SnapshotOptions::default()).unwrap();
     assert_eq!(created(&tree_at(&disk, Some(FIRST + 3)).unwrap()), 3);
     disk.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
-    let state = |zxid| {
-        history(&disk)
-            .state_at(&disk, Some(zxid), TreeOptions::default().keeping(&Values::All))
-            .unwrap()
-    };
+    let state = |zxid| history(&disk).state_at(&disk, Some(zxid), TreeOptions::default()).unwrap();
     assert!(!state(FIRST + 3).is_exact);
     assert!(state(FIRST + 4).is_exact);
 }
@@ -237,7 +226,7 @@ fn a_fuzzy_snapshot_is_avoided_for_points_that_it_has_passed() {
 /// `None` if it does not trust its data.
 fn start(disk: &MemDisk, is_member: bool) -> Option<(usize, i64)> {
     let (layout, options) = (&dirs(), &RecoveryOptions::default());
-    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options, clock: &|| 0 };
     if !is_member {
         return dir.open_standalone().ok().map(|it| (created(&it.tree), epoch_of(it.last_zxid)));
     }
@@ -251,7 +240,7 @@ fn a_crash_during_a_restore_leaves_the_old_data_the_new_or_none() {
     let (layout, options) = (&dirs(), &RecoveryOptions::default());
     let restore = |target: &MemDisk, is_member| {
         let mut tree = tree_at(&disk(), Some(FIRST + 1)).unwrap();
-        let dir = DataDir { disk: target, layout, options, values: &Values::All, clock: &|| 0 };
+        let dir = DataDir { disk: target, layout, options, clock: &|| 0 };
         dir.restore(&mut tree, Restore { is_member, source_epoch: 1 })
     };
     for (is_member, unsynced) in
@@ -282,7 +271,7 @@ fn epochs_that_would_overflow_are_refused() {
     let (disk, layout, options) = (&disk(), &dirs(), &RecoveryOptions::default());
     let (files, mut tree) = (disk.files(), DataTree::new(TreeOptions::default()));
     tree.set_last_zxid(epoch_start(1 << 30));
-    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options, clock: &|| 0 };
     assert!(dir.restore(&mut tree, Restore { is_member: true, source_epoch: 0 }).is_err());
     assert_eq!(disk.files(), files);
 }
@@ -293,7 +282,7 @@ fn an_interrupted_restore_can_be_resumed_from_its_commit_point_on_even_after_a_s
     let original = disk();
     for nth in 1.. {
         let (disk, mut tree) = (&original.copy(), tree_at(&original, Some(FIRST + 1)).unwrap());
-        let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+        let dir = DataDir { disk, layout, options, clock: &|| 0 };
         let interrupted = || dir.interrupted_restore().map(|file| file.zxid);
         let target = Target::of(&tree);
         disk.fail(nth, Fault::PowerCut);
@@ -326,7 +315,7 @@ fn log_path(first: i64) -> PathBuf {
 #[test]
 fn a_corrupt_log_is_skipped_only_if_a_snapshot_is_known_to_end_its_epoch() {
     let (disk, layout, options) = (&disk(), &dirs(), &RecoveryOptions::default());
-    let dir = DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options, clock: &|| 0 };
     save(disk, &tree_at(disk, Some(FIRST + 4)).unwrap());
     disk.poke(&log_path(FIRST + 3), 30, b"rot");
     let error = tree_at(disk, None).map(drop).unwrap_err();
@@ -456,7 +445,7 @@ fn a_snapshot_with_later_writes_does_not_hide_the_next_exact_point() {
         frozen.set_last_zxid(FIRST + 2);
         snap_store::save(&disk, &dirs().snap_dir(), &frozen, SnapshotOptions::default()).unwrap();
         disk.remove(&dirs().snap_dir().join("snapshot.0")).unwrap();
-        let options = TreeOptions::default().keeping(&Values::All);
+        let options = TreeOptions::default();
         assert_eq!(history(&disk).nearest(&disk, FIRST + 1, options), [None, Some(FIRST + 4)]);
     }
 }
@@ -471,7 +460,7 @@ fn record_boundary(disk: &MemDisk, last: i64, next: i64) {
 
 fn with_data_dir<T>(disk: &MemDisk, run: impl FnOnce(DataDir<'_>) -> T) -> T {
     let (layout, options) = (&dirs(), &RecoveryOptions::default());
-    run(DataDir { disk, layout, options, values: &Values::All, clock: &|| 0 })
+    run(DataDir { disk, layout, options, clock: &|| 0 })
 }
 
 #[test]
@@ -501,7 +490,7 @@ fn a_recovery_without_digests_keeps_every_log_of_an_epoch() {
     record_boundary(disk, 0, FIRST + 1);
     let mut options = RecoveryOptions::default();
     options.tree.digest_enabled = false;
-    let dir = DataDir { disk, layout, options: &options, values: &Values::All, clock: &|| 0 };
+    let dir = DataDir { disk, layout, options: &options, clock: &|| 0 };
     assert_eq!(created(&dir.salvage().unwrap().tree), 6);
 }
 

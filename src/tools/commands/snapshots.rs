@@ -84,7 +84,7 @@ fn load(file: &str) -> Option<DataTree> {
     // A copy may have been renamed.
     let zxid = layout::snapshot_zxid(&name).unwrap_or(0);
     let snapshot = SnapshotFile { zxid, path: path.to_owned(), size: 0 };
-    let admit = || memory_guard::admit(&RealDisk, Some(path), &Values::All);
+    let admit = || memory_guard::admit(&RealDisk, Some(path), Values::All);
     memory_guard::or_exit(false, admit).inspect_err(|shortage| err!("{shortage}")).ok()?;
     let load = || snap_store::load(&RealDisk, &snapshot, TreeOptions::default());
     match memory_guard::or_exit(false, load) {

@@ -59,7 +59,7 @@ fn spare_in(cgroups: &Cgroups) -> usize {
 
 /// Refuses a snapshot whose tree does not fit. One that cannot be read fails when it is loaded.
 /// Call under [`watch`], since a corrupt length or count makes even measuring take memory.
-pub fn admit(disk: &dyn Disk, snapshot: Option<&Path>, values: &Values) -> Result<(), Shortage> {
+pub fn admit(disk: &dyn Disk, snapshot: Option<&Path>, values: Values) -> Result<(), Shortage> {
     let available = spare().max(SMALL_BYTES);
     match snapshot.and_then(|path| snap_store::memory_above(disk, path, values, available).ok()?) {
         None => Ok(()),
@@ -68,7 +68,7 @@ pub fn admit(disk: &dyn Disk, snapshot: Option<&Path>, values: &Values) -> Resul
 }
 
 /// As [`admit`], for the newest snapshot in a directory.
-pub fn admit_newest(disk: &dyn Disk, dir: &Path, values: &Values) -> Result<(), Shortage> {
+pub fn admit_newest(disk: &dyn Disk, dir: &Path, values: Values) -> Result<(), Shortage> {
     let snapshots = snap_store::snapshots(disk, dir).unwrap_or_default();
     admit(disk, snapshots.first().map(|file| file.path.as_path()), values)
 }

@@ -11,7 +11,7 @@ use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
 use crate::storage::log_reader::{LogCursor, log_files};
 use crate::storage::snap_store::{self, SnapshotFile};
-use crate::tree::LoadOptions;
+use crate::tree::TreeOptions;
 use crate::wire::{Reader, Record as _, TxnRecord};
 
 const ABSENT_NAME: &str = "lastLog.absent";
@@ -165,7 +165,7 @@ fn check_log(
 pub(in crate::storage) fn is_superseded(
     disk: &dyn Disk,
     layout: &Layout,
-    tree: LoadOptions<'_>,
+    tree: TreeOptions,
 ) -> Result<bool> {
     let Some(log) = LogId::superseded(disk, layout) else { return Ok(false) };
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
@@ -183,7 +183,7 @@ pub(in crate::storage) fn is_superseded(
         return Ok(true);
     }
     let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
-    let tree = snapshot.and_then(|it| snap_store::load_with(disk, it, tree).ok());
+    let tree = snapshot.and_then(|it| snap_store::load(disk, it, tree).ok());
     Ok(tree.is_some_and(|tree| last.digest.is_none_or(|logged| logged.digest == tree.digest())))
 }
 

@@ -9,7 +9,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::snap_store::SnapshotFile;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
-use crate::tree::{DataTree, Values};
+use crate::tree::DataTree;
 use crate::wire::{Record as _, Txn, TxnDigest, TxnHeader, TxnRecord, code};
 
 struct Server {
@@ -51,13 +51,7 @@ impl Server {
     }
 
     fn dir(&self) -> DataDir<'_> {
-        DataDir {
-            disk: &self.disk,
-            layout: &self.layout,
-            options: &self.options,
-            values: &Values::All,
-            clock: &|| 0,
-        }
+        DataDir { disk: &self.disk, layout: &self.layout, options: &self.options, clock: &|| 0 }
     }
 
     fn open(&self) -> Result<DataTree> {

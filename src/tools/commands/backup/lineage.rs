@@ -43,7 +43,7 @@ impl Origin {
             return Ok(history.time_at(&RealDisk, self.zxid) == Some(time));
         }
         let state =
-            store.history(generation, 0).state_at(&RealDisk, None, load_options(&Values::None))?;
+            store.history(generation, 0).state_at(&RealDisk, None, load_options(Values::None))?;
         let tree = state.replay.tree.freeze();
         let mut walk = tree.walk();
         while let Some(node) = walk.next_node() {

@@ -36,7 +36,7 @@ impl Rollover {
     /// No log of `base` may grow any more. The tree is returned because freeing it takes time.
     pub fn compute(store: &Store, base: Generation) -> Result<(Self, DataTree)> {
         let history = store.history(&base, base.logs.len());
-        let tree = history.state_at(&RealDisk, None, load_options(&Values::All))?.replay.tree;
+        let tree = history.state_at(&RealDisk, None, load_options(Values::All))?.replay.tree;
         if (tree.last_zxid(), tree.digest()) != (base.last_zxid, base.digest) {
             return Err(HistoryError::DigestMismatch(base.last_zxid).into());
         }

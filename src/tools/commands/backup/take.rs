@@ -231,7 +231,7 @@ impl Backup {
             return Ok(replay);
         }
         let history = self.store.history(newest, newest.logs.len());
-        Ok(history.state_at(&RealDisk, None, load_options(&Values::None))?.replay)
+        Ok(history.state_at(&RealDisk, None, load_options(Values::None))?.replay)
     }
 
     pub fn next_step(&mut self) -> Result<Step> {
@@ -264,7 +264,7 @@ impl Backup {
         let latest = self.store.manifest.runs().next_back();
         let holds = |generation: &Generation| {
             let history = self.store.history(generation, generation.logs.len());
-            let state = history.state_at(&RealDisk, Some(zxid), load_options(&Values::None));
+            let state = history.state_at(&RealDisk, Some(zxid), load_options(Values::None));
             state.is_ok_and(|state| state.replay.tree.digest() == digest)
         };
         // After a resync from Java, a member's zxid may be the start of an epoch.

@@ -144,9 +144,8 @@ fn find_runs(
 /// At a change of leader, Java's files may prove this only through digests. That takes a replay,
 /// which is not worth it before the period in question.
 fn continues(history: &History, last: i64, next: &TxnHeader, period: Period) -> bool {
-    let prove = || {
-        history.prove_adjacent(&RealDisk, (last, next.zxid), load_options(&Values::None)).is_ok()
-    };
+    let prove =
+        || history.prove_adjacent(&RealDisk, (last, next.zxid), load_options(Values::None)).is_ok();
     history.is_adjacent(last, next.zxid).is_ok_and(|is_proven| {
         is_proven
             || is_within_log(history, last, next.zxid)

@@ -18,7 +18,7 @@ use crate::tree::Values;
 
 pub(super) fn run(source: &Source, dir: &Path, dry_run: bool) -> remote::Result<Report> {
     require_replaceable(&Store::open_or_empty(dir)?)?;
-    let loaded = source.load(load_options(&Values::All))?;
+    let loaded = source.load(load_options(Values::All))?;
     if !dry_run {
         let saved = as_owner(dir, |path, writer| {
             let (mut store, _lock) = Store::lock(path, writer)?;

@@ -36,7 +36,8 @@ pub(super) fn run(
     policy: Policy,
 ) -> Result<Report> {
     let remote = Remote::new(arguments)?;
-    let loaded = source.load(load_options(&Values::Around(path.into())))?;
+    // The command runs once per process, and a static path keeps `TreeOptions` copyable.
+    let loaded = source.load(load_options(Values::Around(path.to_owned().leak())))?;
     let tree = &loaded.tree;
     if tree.lookup(path).is_none_or(|id| tree.node(id).kind() == EphemeralKind::Normal) {
         return Err(Error::NoSuchPath(path.into(), tree.last_zxid()));

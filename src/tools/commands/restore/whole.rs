@@ -83,7 +83,7 @@ pub(super) fn run(server: &LocalServer, mut source: Source, dry_run: bool) -> Re
 
 /// A dry run without a server to restore.
 pub(super) fn verify(source: &Source) -> Result<Report> {
-    Ok(report(None, &source.load(load_options(&Values::None))?, true))
+    Ok(report(None, &source.load(load_options(Values::None))?, true))
 }
 
 fn as_owner<T>(
@@ -101,7 +101,7 @@ fn lock(dirs: &DataDirs, config: &Config) -> Result<()> {
 
 /// The source may be the server's own data directory, which the restore replaces.
 fn load(storage: &StorageSettings, source: &mut Source) -> Result<Loaded> {
-    let options = storage.recovery.tree.keeping(&Values::All);
+    let options = storage.recovery.tree;
     let identity = |dir: &Path| fs::metadata(dir).map(|it| (it.dev(), it.ino())).ok();
     let own = identity(&storage.layout.snap_dir());
     if own.is_none() || own != identity(&source.directories().0) {
@@ -142,8 +142,7 @@ fn find_set_aside(
         let log_dir = folders().find(|it| it != &path && it.file_name() == path.file_name());
         Source { path: path.clone(), log_dir: log_dir.cloned(), point }
     });
-    let mut states =
-        sources.filter_map(|source| source.load(storage.recovery.tree.keeping(&Values::All)).ok());
+    let mut states = sources.filter_map(|source| source.load(storage.recovery.tree).ok());
     states.find(is_target)
 }
 

@@ -132,8 +132,8 @@ pub fn header<T>(response: &Response, name: &str, parse: impl Fn(&str) -> Option
 /// Reads a snapshot to its end. Java does not say how it is compressed, but its first byte does.
 pub fn read_snapshot(input: impl Read, zxid: i64) -> io::Result<(DataTree, Compression)> {
     let mut input = BufReader::new(input);
-    let options = load_options(&Values::None);
-    let read = |input: &mut dyn Read| snapshot::read_with(input, Some(zxid), options);
+    let options = load_options(Values::None);
+    let read = |input: &mut dyn Read| snapshot::read_file(input, Some(zxid), options);
     let loaded = match input.fill_buf()?.first() {
         Some(byte) if *byte == GZIP_MAGIC[0] => {
             (read(&mut GzipReader::new(&mut input)?)?, Compression::Gzip)

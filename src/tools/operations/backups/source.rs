@@ -16,7 +16,7 @@ use crate::tools::console::output::{printable, progress};
 use crate::tools::console::time::{self, Time};
 use crate::tools::console::warnings::warn;
 use crate::tools::host::memory_guard;
-use crate::tree::{DataTree, LoadOptions, TreeOptions};
+use crate::tree::{DataTree, TreeOptions};
 use crate::wire::epoch_of;
 
 pub const FUZZY: &str = "fuzzy snapshot. Java wrote it under load, so it holds \
@@ -141,16 +141,15 @@ pub fn warn_of_damage(store: &Store, known: &[u32]) -> Vec<u32> {
 
 impl Source {
     /// Compares digests even if `options` disable them.
-    pub fn load(&self, options: LoadOptions<'_>) -> Result<Loaded> {
-        let tree = TreeOptions { digest_enabled: true, ..options.tree };
-        let mut loaded = self.read(tree.keeping(options.values))?;
-        if !options.tree.digest_enabled {
+    pub fn load(&self, options: TreeOptions) -> Result<Loaded> {
+        let mut loaded = self.read(TreeOptions { digest_enabled: true, ..options })?;
+        if !options.digest_enabled {
             loaded.tree.disable_digest();
         }
         Ok(loaded)
     }
 
-    fn read(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+    fn read(&self, options: TreeOptions) -> Result<Loaded> {
         progress(format_args!("Reading and verifying {}", self.path.display()));
         let metadata = fs::metadata(&self.path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => Error::NoSource(self.path.clone()),
@@ -181,7 +180,7 @@ impl Source {
         (files(&self.path), files(self.log_dir.as_ref().unwrap_or(&self.path)))
     }
 
-    fn load_snapshot(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+    fn load_snapshot(&self, options: TreeOptions) -> Result<Loaded> {
         memory_guard::admit(&RealDisk, Some(&self.path), options.values)?;
         let state = point_in_time::load_snapshot(&RealDisk, &self.path, options)?;
         let zxid = state.replay.tree.last_zxid();
@@ -191,7 +190,7 @@ impl Source {
         Ok(Loaded::new(self, state, 0))
     }
 
-    fn load_data_directory(&self, options: LoadOptions<'_>) -> Result<Loaded> {
+    fn load_data_directory(&self, options: TreeOptions) -> Result<Loaded> {
         let (snap_dir, log_dir) = self.directories();
         let history = History::in_directories(&RealDisk, &snap_dir, &log_dir)?;
         if !history.has_snapshots() {
@@ -248,7 +247,7 @@ impl Source {
         Ok(loaded)
     }
 
-    fn load_backup(&self, store: &Store, options: LoadOptions<'_>) -> Result<Loaded> {
+    fn load_backup(&self, store: &Store, options: TreeOptions) -> Result<Loaded> {
         if store.manifest.generations.is_empty() {
             return Err(Error::NoSource(self.path.clone()));
         }
@@ -284,7 +283,7 @@ fn state_in(
     store: &Store,
     generation: &Generation,
     zxid: i64,
-    options: LoadOptions<'_>,
+    options: TreeOptions,
 ) -> Result<State> {
     // A corrupt log loses only the restore points from its first transaction on.
     let (history, damage) = store.intact_history(generation)?;

@@ -22,7 +22,7 @@ use crate::storage::offline::point_in_time::History;
 use crate::storage::{Compression, Disk, RealDisk, SnapshotFile, disk, epoch};
 use crate::tools::console::warnings::warn;
 use crate::tools::host::owner::{Resolved, Writer};
-use crate::tree::{DataTree, LoadOptions, Seed, TreeOptions, Values};
+use crate::tree::{DataTree, Seed, TreeOptions, Values};
 use crate::wire::identity::EnsembleId;
 
 const LOCK_NAME: &str = "backup.lock";
@@ -36,9 +36,8 @@ const BUFFER: usize = 256 << 10;
 const MAX_DIRTY: u64 = 1 << 20;
 
 /// For a tree that no server's configuration applies to.
-pub fn load_options(values: &Values) -> LoadOptions<'_> {
-    TreeOptions { seed: Seed(boot::random(), boot::random()), ..TreeOptions::default() }
-        .keeping(values)
+pub fn load_options(values: Values) -> TreeOptions {
+    TreeOptions { seed: Seed(boot::random(), boot::random()), values, ..TreeOptions::default() }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -244,7 +243,7 @@ impl Store {
     pub fn nearest(&self, generation: &Generation, zxid: i64) -> Vec<(i64, Option<i64>)> {
         let up_to = |generation: &Generation, zxid| {
             let (history, _) = self.intact_history(generation).ok()?;
-            let zxid = history.nearest(&RealDisk, zxid, load_options(&Values::None))[0]?;
+            let zxid = history.nearest(&RealDisk, zxid, load_options(Values::None))[0]?;
             Some((zxid, history.time_at(&RealDisk, zxid).or(Some(generation.from))))
         };
         let all = self.manifest.generations.iter();
