@@ -16,7 +16,7 @@ const POSIX_CLASSES: [&str; 13] = [
 
 /// A pattern or a replacement that cannot be used.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum PatternError {
+pub enum PatternError {
     Unsupported(String),
     Invalid(String),
 }

@@ -72,11 +72,6 @@ impl Listing {
     pub fn is_finished(&self) -> bool {
         self.0.is_empty()
     }
-
-    #[cfg(test)]
-    pub fn into_text(self) -> String {
-        self.collect()
-    }
 }
 
 impl Iterator for Listing {

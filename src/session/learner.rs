@@ -134,7 +134,7 @@ mod tests {
         assert!(!t.touch_session(99, 4000, 0));
         assert!(t.take_touched().is_empty());
         assert_eq!(t.next_expiry(), Some(8000));
-        assert_eq!(t.expire(8000), [id]);
+        assert_eq!(t.tables_mut()[1].as_mut().unwrap().expire_at_most(8000, usize::MAX), [id]);
         assert!(!t.touch_session(id, 4000, 8000));
     }
 

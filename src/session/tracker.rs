@@ -251,10 +251,10 @@ mod tests {
         let id = t.create_session(10_000, 0);
         assert!(t.touch_session(50, 4000, 3000));
         assert_eq!(t.next_expiry(), Some(8000));
-        assert_eq!(t.expire(7999), []);
-        assert_eq!(t.expire(8000), [50]);
+        assert_eq!(t.global().expire_at_most(7999, usize::MAX), []);
+        assert_eq!(t.global().expire_at_most(8000, usize::MAX), [50]);
         assert!(!t.touch_session(50, 4000, 8000));
-        assert_eq!(t.expire(12_000), [id]);
+        assert_eq!(t.global().expire_at_most(12_000, usize::MAX), [id]);
         assert_eq!(t.next_expiry(), None);
         assert_eq!(t.check_session(50, ME), Err(ErrorCode::SessionExpired), "it is closing");
     }

@@ -119,7 +119,6 @@ impl MemDisk {
     }
 
     /// Counts the syncs of these tasks as concurrent. Their order varies, so crashes meet both.
-    #[cfg(feature = "internals")]
     pub(super) fn run_both(&self, mut tasks: [&mut dyn FnMut(); 2]) {
         tasks.rotate_left(self.ops() as usize % 2);
         let before = self.syncs();
@@ -131,12 +130,10 @@ impl MemDisk {
     }
 
     /// Syncs of files and directories so far. Those that overlap count once.
-    #[cfg(feature = "internals")]
     pub fn syncs(&self) -> u64 {
         self.lock().syncs
     }
 
-    #[cfg(feature = "internals")]
     pub fn is_powered_off(&self) -> bool {
         self.lock().power_off
     }

@@ -121,7 +121,7 @@ mod tests {
             ]);
             let expected = whole.to_string()[2..].replace("\n}", ",\n");
             assert_eq!(streamed.text_len(), expected.len());
-            assert_eq!(streamed.into_text(), expected);
+            assert_eq!(streamed.collect::<String>(), expected);
         }
     }
 }

@@ -361,7 +361,7 @@ fn the_other_ops_check_in_java_s_order() {
             assert_eq!(prepared.txn, Txn::Multi(vec![Txn::Error(want)]), "{what}, in a multi");
         }
     }
-    assert_eq!(w.prep.outstanding_changes(), 0, "failed requests change nothing");
+    assert!(!w.prep.has_outstanding_changes(), "failed requests change nothing");
 }
 
 #[test]
@@ -457,7 +457,7 @@ fn requests_see_what_is_decided_and_not_yet_applied() {
         assert_eq!(prepared.err, *want, "{request:?}");
         w.apply(prepared);
     }
-    assert_eq!(w.prep.outstanding_changes(), 0);
+    assert!(!w.prep.has_outstanding_changes());
     assert_eq!(children(&w, "/"), ["zookeeper", "top-0000000001"]);
 }
 
@@ -620,7 +620,7 @@ fn zookeeper_4306_a_multi_that_would_be_too_large_a_transaction_fails() {
     assert_eq!(fits.err, 0, "what was refused has left something");
     assert_eq!(fits.bytes.len(), w.prep.options.max_txn);
     [&pending, &refused[0], &refused[1], &fits].into_iter().for_each(|p| w.apply(p));
-    assert!(w.prep.changes.is_empty());
+    assert!(!w.prep.has_outstanding_changes());
 }
 
 #[test]
@@ -640,7 +640,7 @@ fn zookeeper_4306_an_acl_that_would_be_too_large_is_refused() {
     w.apply(&refused);
     auth.truncate(8);
     w.must(ME, create_by(code::CREATE, "/x", 0, auth));
-    assert!(w.prep.changes.is_empty());
+    assert!(!w.prep.has_outstanding_changes());
 }
 
 #[test]
@@ -916,8 +916,7 @@ fn whatever_is_decided_can_be_applied_and_gives_the_digest_that_was_said() {
         }
         assert!(succeeded > 50, "{succeeded} of 400 requests succeeded");
         waiting.iter().for_each(|prepared| w.apply(prepared));
-        assert_eq!(w.prep.outstanding_changes(), 0);
-        assert!(w.prep.changes.is_empty(), "nothing is left of what was pending");
+        assert!(!w.prep.has_outstanding_changes(), "nothing is left of what was pending");
     }
 }
 
@@ -955,7 +954,7 @@ fn outstanding_closes_give_the_same_transactions_as_applied_ones() {
         }
         waiting.iter().for_each(|prepared| w.apply(prepared));
         assert_eq!(w.tree.ephemerals_count(), reference.tree.ephemerals_count());
-        assert!(w.prep.changes.is_empty());
+        assert!(!w.prep.has_outstanding_changes());
     }
     assert!(unlisted > 0);
 }
