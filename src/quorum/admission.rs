@@ -63,8 +63,8 @@ pub(crate) enum Evidence {
     SameEnsemble,
 }
 
-/// Applies all admission rules to the peer that is connected as server `sid`. Java and releases up
-/// to 0.3.0 send no identity.
+/// Applies all admission rules to the peer that is connected as server `sid`. Java sends no
+/// identity.
 pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evidence) -> Verdict {
     let Some(peer) = peer else {
         return match vote {
