@@ -96,8 +96,22 @@ def test_the_checksums_cover_each_file_and_the_sbom_each_licensed_crate(release)
     extract = ["tar", "-xOf", tarball, "--wildcards", "*/THIRD-PARTY-LICENSES"]
     licensed = re.findall(r"\n==== (\S+) (\S+) ", subprocess.check_output(extract, text=True))
     components = json.loads(sbom.read_text())["components"]
-    assert [(each["name"], each["version"]) for each in components] == licensed
+    linked = [each for each in components if each["scope"] == "required"]
+    assert [(each["name"], each["version"]) for each in linked] == licensed
     assert {len(each["hashes"][0]["content"]) for each in components} == {64}
+
+
+def test_the_sbom_and_the_licenses_need_only_vendored_crates(release, lab):
+    tarball, _, sbom, _ = release
+    home, scripts = lab.directory / "cargo", zk.REPO / "conf/package"
+    home.mkdir()
+    vendor = ["cargo", "vendor", "--locked", "--respect-source-config", lab.directory / "vendor"]
+    (home / "config.toml").write_bytes(subprocess.check_output(vendor, cwd=zk.REPO))
+    offline = os.environ | {"CARGO_HOME": str(home), "CARGO_NET_OFFLINE": "true"}
+    assert subprocess.check_output([scripts / "sbom"], env=offline) == Path(sbom).read_bytes()
+    subprocess.run([scripts / "licenses", lab.directory], env=offline, check=True)
+    extract = ["tar", "-xOf", tarball, "--wildcards", "*/THIRD-PARTY-LICENSES"]
+    assert (lab.directory / "THIRD-PARTY-LICENSES").read_bytes() == subprocess.check_output(extract)
 
 
 def test_lintian_finds_no_error_and_no_warning(release):
