@@ -11,7 +11,7 @@ jobs:
     uses: ./.github/workflows/ci.yml
   packages:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v7
       - name: Check that the tag names the version

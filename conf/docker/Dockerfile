@@ -2,7 +2,8 @@
 # variables, volumes, ports and user id; docker-entrypoint.sh says which. From the repository's root:
 #   docker build -t ironkeeper -f conf/docker/Dockerfile .
 
-FROM rust:1-slim-bookworm AS build
+# The Rust release of the workflows, which test and build the packages with it.
+FROM rust:1.95.0-slim-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo
