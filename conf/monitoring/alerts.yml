@@ -233,7 +233,7 @@ groups:
             A transaction's digest has not matched in the last 10 minutes. Under a Java leader, the
             server may have diverged
           metrics: digest_mismatches_count
-          manual: reference/recovery.md#limits
+          manual: reference/recovery.md#a-digest-does-not-match
       - alert: IronKeeperSetAsideFiles
         expr: set_aside_bytes > 1e9
         labels: {severity: info}
