@@ -53,7 +53,7 @@ impl Replica {
         let link = self.sync.begin_attempt();
         let mut following = Following::new(link, leader, observer, master, cx.now.mono);
         // LEADERINFO also shows an IronKeeper leader, but not that of an observer master.
-        following.digests.leader_runs_java =
+        self.divergence.attempt.leader_runs_java =
             self.recovery.runs_java(leader).unwrap_or(following.master == leader);
         let is_promoted = self.membership.is_proposed_voter(self.settings.my_id);
         following.logs =
@@ -97,7 +97,7 @@ impl Replica {
         match &mut self.role {
             Role::Following(f) if f.link == link => {
                 let settings = LearnerSettings { observer: f.observer, ..settings };
-                f.voted_epoch = settings.voted_epoch;
+                self.divergence.attempt.voted_epoch = settings.voted_epoch;
                 let core = f.core.insert(LearnerCore::new(settings, log, cx.now.mono, &mut f.out));
                 core.set_deadlines(self.election.deadlines);
                 core.set_rejected_epoch(self.sync.rejected_epoch(cx.now.mono));
@@ -257,9 +257,9 @@ impl Replica {
                 self.on_known_to_leader(epoch_before, out);
             }
             LearnerOutput::Compare(state) => {
-                following.digests.expected = Some(state);
+                self.divergence.attempt.expected = Some(state);
                 let logged = |hold: &Hold| hold.digest_at(state.zxid, self.commits.recent());
-                following.digests.forbids_truncation = cx.db.tree.known_digest().is_some()
+                self.divergence.attempt.forbids_truncation = cx.db.tree.known_digest().is_some()
                     && self.hold.as_deref().and_then(logged) != Some(state.digest);
                 self.compare_with_leader(&cx.db.tree, cx.now, out);
             }
@@ -347,7 +347,7 @@ impl Replica {
             let reason = format!("the writes after {zxid:#x} were served: requesting a snapshot");
             return self.step_down(&reason, out);
         }
-        let is_shared = !self.role.following().digests.forbids_truncation;
+        let is_shared = !self.divergence.attempt.forbids_truncation;
         let is_in_log = (self.snapshots.newest()..=self.log.last_zxid()).contains(&zxid);
         if is_in_log && logs && is_shared {
             log::warn!("Truncating log to get in sync with the leader {zxid:#x}");
@@ -433,7 +433,7 @@ impl Replica {
         let following = self.role.following();
         let Some(mut tree) = following.snapshot.take() else { return };
         following.synced_config = tree.config().map(String::from);
-        following.digests.snapshot_received(zxid);
+        self.divergence.attempt.snapshot_received(zxid);
         tree.set_last_zxid(zxid);
         tree.set_fuzzy(true);
         let discards_writes = self.discards_writes(&cx.db.tree, &tree);

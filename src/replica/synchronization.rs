@@ -1,5 +1,5 @@
 //! What a learner carries from one attempt to sync with a leader to the next. Everything that ends
-//! with the attempt belongs to the role, `Following`.
+//! with the attempt belongs to the role, `Following`, or is evidence in `Divergence`.
 
 mod divergence;
 
