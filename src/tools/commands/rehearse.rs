@@ -17,11 +17,11 @@ use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{QuorumConfig, ServerSpec};
 use crate::tools::console::output::{Progress, Report, progress};
 use crate::tools::operations::members::change::{self, MAX_ID};
-use crate::tools::operations::members::health::{self, DIGEST_MISMATCHES};
+use crate::tools::operations::members::health::{self, DIGEST_MISMATCHES, Findings};
 use crate::tools::operations::members::refusal::HostRefusal;
 use crate::tools::operations::members::survey::{Needs, POLL_INTERVAL, Survey};
 use crate::tools::operations::members::template::Template;
-use crate::tools::remote::retry::retry;
+use crate::tools::remote::retry::{retry, wait_until};
 use crate::tools::remote::{self, Admin, Error, Remote, Result};
 use observer::Observer;
 use watchdog::Watchdog;
@@ -84,11 +84,42 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
         follow(&observer, duration)?;
         catch_up(&observer, admin, commit_transaction(remote, survey)?, limit)?;
         // An equal digest says little if the members disagree with their leader.
+        let findings = health::examine_members(remote, survey);
         let mut alerts = Vec::new();
-        for (id, own) in health::of_members(remote, survey) {
-            alerts.extend(own.iter().map(|alert| format!("Server {id}: {alert}")));
+        for (id, own) in &findings {
+            alerts.extend(own.alerts.iter().flatten().map(|alert| format!("Server {id}: {alert}")));
         }
-        report(&observer, admin, sync_time, alerts)
+        let leader = survey.leader().and_then(|leader| findings.get(&leader.member.id));
+        let digest = compare_digests(&observer, admin, leader, remote.timeout())?;
+        report(&observer, admin, sync_time, digest, alerts)
+    })
+}
+
+/// Whether the observer's digest equals the leader's, if that is known, and the text for that.
+fn compare_digests(
+    observer: &Observer,
+    admin: &Admin,
+    leader: Option<&Findings>,
+    timeout: Duration,
+) -> Result<(Option<bool>, String)> {
+    let is_verified = admin.query("health")?.at("digest_verified").is_true();
+    let mismatches = admin.query("monitor")?.at(DIGEST_MISMATCHES).as_i64().unwrap_or(0);
+    // A Java leader counts its own wrong predictions. They last until no write is outstanding.
+    let predicts_wrongly = leader.is_some_and(|it| it.data.digest_matches == Some(false));
+    let matches_now = || admin.query("health").is_ok_and(|it| it.at("digest_verified").is_true());
+    Ok(if mismatches == 0 && is_verified {
+        (Some(true), "equal to the leader's".to_owned())
+    } else if mismatches == 0 {
+        (None, "not compared. That needs digest.enabled=true, and a write meanwhile".to_owned())
+    } else if predicts_wrongly && wait_until(timeout, POLL_INTERVAL, matches_now) {
+        let text = format!(
+            "equal to the leader's. {mismatches} earlier digests differed, but the leader has \
+             also logged digests that differ from its own data, as Java does for some requests"
+        );
+        (Some(true), text)
+    } else {
+        let line = observer.first_mismatch();
+        (Some(false), format!("differs from the leader's. The observer has logged:\n{line}"))
     })
 }
 
@@ -204,26 +235,13 @@ fn report(
     observer: &Observer,
     admin: &Admin,
     sync_time: Duration,
+    (is_equal, verdict): (Option<bool>, String),
     mut alerts: Vec<String>,
 ) -> Result<Report> {
     let health = admin.query("health")?;
     let metrics = admin.query("monitor")?;
-    let metric = |name| metrics.at(name).as_i64().unwrap_or(0);
-    let (is_equal, verdict) = if metric(DIGEST_MISMATCHES) > 0 {
-        (
-            Some(false),
-            format!(
-                "differs from the leader's. The observer has logged:\n{}",
-                observer.first_mismatch()
-            ),
-        )
-    } else if health.at("digest_verified").is_true() {
-        (Some(true), "equal to the leader's".to_owned())
-    } else {
-        (None, "not compared. That needs digest.enabled=true, and a write meanwhile".to_owned())
-    };
     let memory = observer.peak_memory().ok_or_else(|| Error::failed("The observer has exited"))?;
-    let znodes = metric("znode_count");
+    let znodes = metrics.at("znode_count").as_i64().unwrap_or(0);
     let mut text = format!(
         "Synced {znodes} znodes in {:.1} s\nPeak memory: {} MB, without clients and watches\n\
          Digest: {verdict}\n",

@@ -9,7 +9,8 @@ import zlib
 
 import pytest
 
-from harness import ensembles, log_files, zk
+import wire
+from harness import ensembles, log_files, tree, zk
 from harness.operator_commands import REFUSED, UNHEALTHY, Cluster, run, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -110,3 +111,15 @@ def test_a_rehearsal_reports_a_digest_mismatch(lab, tmp_path):
         assert "Digest: differs from the leader's" in out
         assert "Digests are not matching" in out
         zk.wait_for("the cleanup", lambda: not list(tmp_path.iterdir()))
+
+
+def test_a_rehearsal_tolerates_the_wrong_predictions_of_a_java_leader(lab):
+    cluster = Cluster(lab, [zk.JAVA] * 2).start()
+    client = tree.client(cluster[2])
+    with start("rehearse", "--duration", 3, *cluster.options()) as rehearsal:
+        assert any(line.startswith("Following") for line in rehearsal.stderr)
+        tree.must(client, wire.CREATE, wire.create("/container", flags=4))
+        out, err = rehearsal.communicate(timeout=120)
+    client.end()
+    assert rehearsal.returncode == 0, out + err
+    assert "Digest: equal to the leader's. 1 earlier digests differed" in out
