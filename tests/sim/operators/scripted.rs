@@ -270,17 +270,40 @@ fn a_server_that_was_recovered_beside_an_intact_quorum_resyncs() {
     });
 }
 
+/// Stops all servers, and restores servers 1 and 2 from copies that lack the last epoch.
+fn lose_an_epoch(operator: &mut Operator) {
+    operator.stop(&[1, 2, 3]);
+    [1, 2].into_iter().for_each(|host| operator.copy(host, in_staging(host), Files::All));
+    let restored = operator.deployment.clone();
+    operator.serve(&[1, 2, 3]);
+    operator.kill(&[1, 2, 3]);
+    operator.deployment = restored;
+    [1, 2].into_iter().for_each(|host| operator.copy(in_staging(host), host, Files::All));
+}
+
+/// Until that leader is established, it could be an earlier one that is about to step down.
+#[test]
+fn a_server_that_remembers_a_lost_epoch_reports_a_leader_that_it_met_during_discovery() {
+    run(PLAIN, None, |it| {
+        lose_an_epoch(it);
+        (0..2).for_each(|s| it.world.servers[s].slow_disk = (200 * MS, Time::MAX));
+        it.start(&[1, 2]);
+        assert!(it.wait_until(|w| w.has_quorum_link(0) || w.has_quorum_link(1)));
+        trace::forget_alarms();
+        it.start(&[3]);
+        it.check(&[1, 2]);
+        assert!(it.wait_until(|_| !trace::alarms(3).is_empty()));
+        (0..2).for_each(|s| it.world.servers[s].slow_disk = (0, 0));
+        it.kill(&[1, 2]);
+        it.serve(&[1, 2]);
+    });
+}
+
 /// The restored servers use the number of a lost epoch again, and then go on to the next one.
 #[test]
 fn a_server_that_remembers_a_lost_epoch_resyncs_after_the_next_election() {
     run(PLAIN, None, |it| {
-        it.stop(&[1, 2, 3]);
-        [1, 2].into_iter().for_each(|host| it.copy(host, in_staging(host), Files::All));
-        let restored = it.deployment.clone();
-        it.serve(&[1, 2, 3]);
-        it.kill(&[1, 2, 3]);
-        it.deployment = restored;
-        [1, 2].into_iter().for_each(|host| it.copy(in_staging(host), host, Files::All));
+        lose_an_epoch(it);
         it.start(&[1, 2]);
         it.check(&[1, 2]);
         it.start(&[3]);
