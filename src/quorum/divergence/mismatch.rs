@@ -30,7 +30,7 @@ impl Mismatch {
 #[derive(Debug)]
 struct Follower {
     leader: i64,
-    /// `None` from Java, from releases up to 0.8.0, and if it compares no digests. Such a
+    /// `None` from Java, and if it compares no digests. Such a
     /// follower always counts, since it will never report more.
     tree: Option<VerifiedTree>,
 }
