@@ -142,15 +142,17 @@ pub(super) fn records(
 
 impl Event<'_> {
     fn record(&self, succeeded: bool) -> (log::Level, String) {
-        match succeeded {
-            true => (log::Level::Info, self.line("success")),
-            false => (log::Level::Error, self.line("failure")),
-        }
+        self.with_result(if succeeded { "success" } else { "failure" })
+    }
+
+    fn with_result(&self, result: &str) -> (log::Level, String) {
+        let level = if result == "failure" { log::Level::Error } else { log::Level::Info };
+        (level, self.line(result))
     }
 
     fn log(&self, result: &str) {
-        let level = if result == "failure" { log::Level::Error } else { log::Level::Info };
-        log::log!(target: TARGET, level, "{}", self.line(result));
+        let (level, line) = self.with_result(result);
+        log::log!(target: TARGET, level, "{line}");
     }
 
     fn line(&self, result: &str) -> String {
