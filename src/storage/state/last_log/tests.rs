@@ -206,6 +206,17 @@ fn an_interrupted_recovery_never_replays_a_foreign_log() {
 }
 
 #[test]
+fn a_foreign_log_beside_another_copy_is_no_import() {
+    let server = Server::after_one_run();
+    let earlier_copy = server.disk.peek(&copy_path(&server.layout)).unwrap();
+    server.run().unwrap();
+    server.remove("/logs/version-2/log.2");
+    server.log_unrecorded(2);
+    server.disk.poke(&copy_path(&server.layout), 0, &earlier_copy);
+    server.assert_refused("Foreign transaction log");
+}
+
+#[test]
 fn another_program_may_purge_the_recorded_log() {
     let server = Server::after_one_run();
     server.purge_first_log();
