@@ -333,6 +333,14 @@ mod tests {
     }
 
     #[test]
+    fn a_full_bucket_drops_nothing() {
+        let options = BlueOptions { tokens: 2, freeze_time_ms: 10, ..BlueOptions::default() };
+        let mut throttle = blue(options);
+        assert!(throttle.admit(SessionKind::Global, 11, 0.0));
+        assert_eq!(throttle.drop_probability(), 0.0);
+    }
+
+    #[test]
     fn limits_on_requests() {
         let limits = RequestLimits {
             global_outstanding: 10,

@@ -315,6 +315,20 @@ mod tests {
     }
 
     #[test]
+    fn a_gzip_reader_stays_at_its_end_before_trailing_bytes() {
+        let bytes = [gzip(b"one"), vec![0; 10], gzip(b"two")].concat();
+        let mut reader = GzipReader::new(&bytes[..]).unwrap();
+        assert_eq!(io::read_to_string(&mut reader).unwrap(), "one");
+        assert_eq!(reader.read(&mut [0; 8]).unwrap(), 0);
+    }
+
+    #[test]
+    fn an_error_of_the_disk_is_not_corruption() {
+        let error = classify(io::Error::from_raw_os_error(libc::EINVAL));
+        assert_eq!(error.raw_os_error(), Some(libc::EINVAL));
+    }
+
+    #[test]
     fn the_gzip_header_is_javas() {
         assert_eq!(gzip(b"")[..10], [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff]);
     }

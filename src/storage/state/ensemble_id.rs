@@ -94,6 +94,15 @@ mod tests {
     }
 
     #[test]
+    fn a_corrupt_file_counts_as_missing() {
+        let (disk, layout) = (MemDisk::new(), Layout::new("/data", None));
+        let ensemble = Ensemble::parse("dbb1e49f57b49b40,1,true,-").unwrap();
+        StoredEnsemble { ensemble, location: Location::default() }.save(&disk, &layout).unwrap();
+        disk.poke(&layout.snap_dir().join(FILE_NAME), 0, b"0");
+        assert_eq!(StoredEnsemble::load(&disk, &layout), None);
+    }
+
+    #[test]
     fn a_commit_survives_a_power_failure() {
         let (disk, layout) = (MemDisk::new(), Layout::new("/data", None));
         for text in ["dbb1e49f57b49b40,1,false,-", "dbb1e49f57b49b40,1,true,-"] {

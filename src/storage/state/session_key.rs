@@ -107,6 +107,15 @@ mod tests {
     }
 
     #[test]
+    fn a_corrupt_key_counts_as_missing_and_gets_no_stop_mark() {
+        let (disk, layout, _) = saved();
+        disk.poke(&layout.snap_dir().join(FILE_NAME), 0, &[0]);
+        assert_eq!(load(&disk, &layout), None);
+        mark_stopped(&disk, &layout).unwrap();
+        assert!(disk.stat(&layout.snap_dir().join(STOP_FILE_NAME)).is_err());
+    }
+
+    #[test]
     fn a_later_log_or_a_removed_run_marker_shows_another_program() {
         let (disk, layout, _) = saved();
         let begin_log = |zxid| {

@@ -64,3 +64,22 @@ fn last_before_write(disk: &dyn Disk, layout: &Layout, start: i64) -> Option<i64
     }
     Some(last)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::mem_disk::{Fault, MemDisk};
+
+    #[test]
+    fn a_run_whose_start_could_not_be_recorded_may_have_had_writes() {
+        for is_recorded in [true, false] {
+            let (disk, layout) = (MemDisk::new(), Layout::new("/data", None));
+            disk.create_dir_all(&layout.snap_dir()).unwrap();
+            if !is_recorded {
+                disk.fail(1, Fault::NoSpace);
+            }
+            record_start(&disk, &layout, 0);
+            assert_eq!(has_only_read(&disk, &layout, 0), is_recorded);
+        }
+    }
+}

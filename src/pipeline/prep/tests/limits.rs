@@ -97,7 +97,10 @@ fn sequence_numbers_never_get_an_eleventh_digit() {
     let mut w = with_counter(i32::MAX);
     w.must(ME, create("/p/n9999999998", 0));
     assert_eq!(next_number(&mut w), 9_999_999_999);
-    assert_eq!(w.run(ME, create("/p/n", 2)).err, ErrorCode::BadArguments.code());
+    // Only the first refusal is logged.
+    for _ in 0..2 {
+        assert_eq!(w.run(ME, create("/p/n", 2)).err, ErrorCode::BadArguments.code());
+    }
     w.must(ME, create("/p/plain", 0));
     for name in children(&w, "/p") {
         w.must(ME, delete(&format!("/p/{name}"), -1));
