@@ -16,7 +16,7 @@ const MIN_EARLY_LOG_BYTES: u64 = 256 << 10;
 
 /// Invariants:
 /// - At most one snapshot is scheduled or running: callers begin one only while idle.
-/// - A scheduled snapshot ends where the log was rolled, so it and the newest log hold everything.
+/// - A scheduled snapshot reaches the end of the rolled log, so it and the newest log hold all.
 pub(in crate::replica) struct SnapshotScheduler {
     policy: SnapshotPolicy,
     newest: i64,
