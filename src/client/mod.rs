@@ -126,8 +126,8 @@ impl Client {
 
     /// Waits until the client has connected or tried every server. It sends no request, for which
     /// a server that requires authentication would close the session.
-    pub(crate) fn await_first_attempt(&self, patience: Duration) {
-        self.session.await_first_attempt(patience);
+    pub(crate) fn await_first_attempt(&self, timeout: Duration) {
+        self.session.await_first_attempt(timeout);
     }
 
     pub(crate) fn diagnose(&self) -> Vec<(String, diagnosis::Cause)> {

@@ -59,7 +59,7 @@ impl Client {
         body: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Ticket> {
         if self.is_in_callback() {
-            // The session would expire meanwhile, with nobody left to report it.
+            // The session would expire meanwhile, and no thread could report that.
             let text =
                 "The event callback cannot wait for a reply. Pass the event to another thread";
             return Err(Error::Argument(text.into()));

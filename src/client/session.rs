@@ -174,8 +174,8 @@ impl Session {
         lock(&self.shared).adopted = Some(connection);
     }
 
-    pub fn await_first_attempt(&self, patience: Duration) {
-        let _ = self.settled.recv_timeout(patience);
+    pub fn await_first_attempt(&self, timeout: Duration) {
+        let _ = self.settled.recv_timeout(timeout);
     }
 
     pub fn servers(&self) -> &ConnectString {
@@ -277,7 +277,7 @@ impl Session {
         }
     }
 
-    /// What waits for a connection fails when every server has been tried in vain.
+    /// Requests that wait for a connection fail once every server has failed.
     fn keep_connected(&self) {
         // Each client has its own order, so that those of a lost server spread over the others.
         let (mut servers, order) = (self.servers.servers.clone(), RandomState::new());
@@ -500,8 +500,8 @@ impl Session {
             }
             // The end of the stream causes no further event if it has arrived with the last bytes.
             if is_drained && !(is_closed && count > 0) {
-                let patience = deadline.min(next_ping).saturating_duration_since(now);
-                match poll.poll(&mut events, Some(patience)) {
+                let time_left = deadline.min(next_ping).saturating_duration_since(now);
+                match poll.poll(&mut events, Some(time_left)) {
                     Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
                     _ => is_closed |= events.iter().any(|event| event.is_read_closed()),
                 }
