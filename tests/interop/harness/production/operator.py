@@ -17,7 +17,11 @@ EQUIP_HOST = f"""
 cp -r /mnt/site {SITE_FILES}
 chmod -R a+rX {SITE_FILES}
 echo {SITE_FILES}/LIBRARY > /etc/ld.so.preload
-journalctl --follow --lines 0 --unit zookeeper --output cat &> /mnt/$HOSTNAME.journal &
+"""
+# With --follow, a line could arrive after the step that caused it.
+COPY_JOURNAL = """
+journalctl --sync
+journalctl --quiet --unit zookeeper --output cat > /mnt/$HOSTNAME.journal
 """
 REPLACE_DATA = """
 rm -rf /var/lib/zookeeper/version-2
@@ -48,9 +52,7 @@ class ProductionOperator(Observer):
         self.shared = directory / "shared"
         names = [*machines, *(host.ip for host in network.servers)]
         self.site = Site(self.shared / "site", security, names)
-        self.bystanders = Bystanders(
-            self.site, lambda: (log for it in LOGS for log in directory.glob(it))
-        )
+        self.bystanders = Bystanders(self.site, self._current_logs)
         self.is_scraped = True
         # Whether the current commands cause or repair a fault, which the members may report.
         self.has_fault = False
@@ -107,6 +109,11 @@ class ProductionOperator(Observer):
         self.bystanders.check(
             "; ".join(text.strip().splitlines()), _named_paths(text), may_log=self.has_fault
         )
+
+    def _current_logs(self) -> list[Path]:
+        for name in self.hosts:
+            self.machines[name].run(COPY_JOURNAL)
+        return [log for pattern in LOGS for log in self.shared.parent.glob(pattern)]
 
     def _first_members(self) -> list[Machine]:
         return [self.machines[name] for name in FIRST_MEMBERS]
