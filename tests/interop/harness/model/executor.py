@@ -18,7 +18,7 @@ from harness.corruption import NO_QUORUM, current_log
 from harness.model import runbooks
 from harness.model.generator import Step
 from harness.model.runbooks import LOGS, SNAPSHOTS, Hosts, Layout, without
-from harness.model.writer import Writer, log_in
+from harness.model.writer import Writer, logged_in
 
 TIMEOUT = 60
 JOIN_TIMEOUT = 2
@@ -380,10 +380,8 @@ class Executor:
         def attempt() -> list[T]:
             try:
                 client = tree.client(self.running[host], tree.WHOLE_TEST)
-                with client.socket:
-                    log_in(client)
+                with logged_in(self.running[host], client):
                     result = action(client)
-                    tree.must(client, wire.CLOSE_SESSION, b"")
             except (AssertionError, OSError):
                 return []
             return [result]

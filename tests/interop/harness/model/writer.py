@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+from collections.abc import Iterator
 
 import wire
 from harness import tree, zk
@@ -9,8 +10,22 @@ from harness import tree, zk
 INTERVAL = 0.1
 
 
-def log_in(client: wire.Connection) -> None:
-    tree.authenticate(client, "writer:test")
+@contextlib.contextmanager
+def logged_in(server: zk.Server, client: wire.Connection) -> Iterator[None]:
+    """Closes the session at the end, on a new connection if necessary, as a real client would. An
+    abandoned session would delay a server without the session key until it expires."""
+    try:
+        with client.socket:
+            tree.authenticate(client, "writer:test")
+            yield
+            tree.must(client, wire.CLOSE_SESSION, b"")
+    except (AssertionError, OSError):
+        again = wire.Connection(server.address, "writer", [])
+        with again.socket:
+            if again.connect(session=client.session, password=client.password) and again.session:
+                tree.authenticate(again, "writer:test")
+                again.call(wire.CLOSE_SESSION)
+        raise
 
 
 class Writer(threading.Thread):
@@ -37,14 +52,15 @@ class Writer(threading.Thread):
     def _write(self, server: zk.Server) -> None:
         client = wire.Connection(server.address, "writer", [])
         with client.socket:
-            if not client.connect():
-                return
-            log_in(client)
-            name = f"{self.prefix}-{len(self.attempted):04}"
-            self.attempted.append(name)
-            tree.must(client, wire.CREATE, wire.create(f"/{name}"))
-            self.acknowledged.append(name)
-            client.call(wire.CLOSE_SESSION)
+            if client.connect():
+                with logged_in(server, client):
+                    self._create(client)
+
+    def _create(self, client: wire.Connection) -> None:
+        name = f"{self.prefix}-{len(self.attempted):04}"
+        self.attempted.append(name)
+        tree.must(client, wire.CREATE, wire.create(f"/{name}"))
+        self.acknowledged.append(name)
 
     def stop(self) -> None:
         self.stopping.set()
