@@ -1,6 +1,8 @@
 """Causes the incident of each runbook in containers, and follows its steps. Also follows the
 reference's procedures that need such a preparation. See harness/manual.py."""
 
+import contextlib
+
 import pytest
 from kazoo.client import KazooClient
 
@@ -113,6 +115,13 @@ def test_changing_a_sasl_password(machines, network):
     def login(user, password):
         return {"mechanism": "DIGEST-MD5", "username": user, "password": password}
 
+    def log_in(stack, hosts, user, password):
+        client = KazooClient(hosts, sasl_options=login(user, password))
+        stack.callback(client.close)
+        stack.callback(client.stop)
+        client.start()
+        return client
+
     def execute(text, names, check):
         if "session list" not in text:
             outputs = []
@@ -120,17 +129,16 @@ def test_changing_a_sasl_password(machines, network):
                 outputs += run_on(text, [machines[name]], check)
                 old.advance(3)
             return outputs
-        new = KazooClient(addresses, sasl_options=login("app2", NEW))
-        new.start()
-        try:
+        with contextlib.ExitStack() as stack:
+            new = log_in(stack, addresses, "app2", NEW)
             assert new.get("/hello")[0].strip() == b"world"
-            (listed,) = run_on(text, [machines["zoo1"]], check)
+            remaining = [log_in(stack, it, "app", OLD) for it in addresses.split(",")]
+            outputs = run_on(text, [machines[name] for name in names], check)
+            listed = "".join(outputs)
             assert f"{new.client_id[0]:#x}" not in listed
-        finally:
-            new.stop()
-            new.close()
-        assert f"{old.loads[0].session:#x}" in listed
-        return [listed]
+            for session in [*(it.client_id[0] for it in remaining), old.loads[0].session]:
+                assert f"{session:#x}" in listed
+        return outputs
 
     set_up(machines)
     run_page(SASL, machines, wanted=lambda it: it == "## Lock down a live ensemble")
