@@ -198,6 +198,9 @@ def test_recovering_from_a_lost_quorum(cluster):
         prepare_host(cluster, 4)
         assert_fails(cluster, REFUSED, "not serving: 2, 3", *join(4), on=4)
         assert cluster.must("member", "remove", 2, 3)["removed"] == [2, 3]
+        # The removal ends the recovery with an election, during which `member join` is refused.
+        survivor.wait_logged("a quorum of voters is reachable again")
+        zk.wait_for("a leader", lambda: cluster.run("member", "list").returncode in (0, UNHEALTHY))
         for number in (4, 5):
             prepare_host(cluster, number)
             cluster.must(*join(number), on=number)
