@@ -10,7 +10,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import CONFIG, Loads, wait_leader_among
+from harness.ensembles import CONFIG, Loads
 from harness.metrics import java_metrics, parse_metrics, scrape, with_metrics
 from harness.operator_commands import run
 from harness.prerequisites import unavailable
@@ -137,7 +137,7 @@ def prometheus(kind):
                 zk.wait_for("a scrape of each", lambda: prometheus.query("sum(up)") == [3])
                 load.advance(100)
                 ensemble[3].kill()
-                wait_leader_among([ensemble[1], ensemble[2]])
+                zk.wait_leader_among([ensemble[1], ensemble[2]])
                 ensemble[3].start()
                 reader = tree.client(ensemble[3])
                 load.advance(100)

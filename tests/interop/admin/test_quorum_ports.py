@@ -3,7 +3,6 @@
 import pytest
 
 from harness import zk
-from harness.ensembles import wait_leader_among
 from harness.metrics import failed_checks, with_metrics
 from harness.network import SECOND, SUBNET
 from harness.operator_commands import Cluster
@@ -73,7 +72,7 @@ def test_blocked_ports_are_reported_and_nothing_else_is(lab, network):
         assert server.http("/ready")[0] == 200
 
     one[3].kill()
-    assert wait_leader_among([one[1], one[2]], 120) is one[1]
+    assert zk.wait_leader_among([one[1], one[2]], 120) is one[1]
     wait_for_report(redundant, [], tolerated=1)
     for server in vanished.servers + redundant.servers:
         assert BLOCKED not in server.log.read_text()

@@ -83,7 +83,7 @@ def write_through_failures(ensemble, ephemeral, write):
     for failure in failures:
         leader = ensemble.leader()
         getattr(leader, failure)()
-        ensembles.wait_leader_among([it for it in ensemble if it is not leader])
+        zk.wait_leader_among([it for it in ensemble if it is not leader])
         # A client of a paused server would wait for most of its session timeout.
         leader.kill()
         write(failure)

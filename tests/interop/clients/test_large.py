@@ -5,7 +5,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import assert_one_tree, begin, put, synced, wait_leader_among
+from harness.ensembles import assert_one_tree, begin, put, synced
 from wire import create, flag, multi, string
 
 EPHEMERALS, AT_ONCE = 40_000, 1_000
@@ -29,7 +29,7 @@ def assert_goes_on(ensemble):
     ensemble.kill()
     ensemble[1].start(wait=False)
     ensemble[2].start(wait=False)
-    wait_leader_among([ensemble[1], ensemble[2]])
+    zk.wait_leader_among([ensemble[1], ensemble[2]])
     ensemble[3].start()
     ensemble.wait_serving()
     put(tree.client(ensemble[1]), "/in-the-end")

@@ -10,7 +10,7 @@ import pytest
 
 import wire
 from harness import client_tls, failover, sessions, tree, zk
-from harness.ensembles import assert_one_tree, begin, put, synced, wait_leader_among
+from harness.ensembles import assert_one_tree, begin, put, synced
 from wire import create, flag, i32, i64, multi, string, strings
 
 pytestmark = pytest.mark.usefixtures("only_ours")
@@ -189,7 +189,7 @@ def test_long_reads_continue_across_a_leader_failure(failure):
         ):
             lister.wait_for_progress(listing)
             failure(ensemble[3])
-            wait_leader_among([ensemble[1], ensemble[2]])
+            zk.wait_leader_among([ensemble[1], ensemble[2]])
             lister.wait_for_progress(listing)
 
     failover.tolerating_stalls(scenario)

@@ -10,8 +10,9 @@ import pytest
 import wire
 from harness import histories, tree, zk
 from harness.ensembles import assert_equal_trees
-from harness.histories import errors, eventually, run_epochs, start, write
+from harness.histories import errors, eventually, run_epochs, write
 from harness.log_files import files, last_logged, records, zxid_of
+from harness.zk import start
 from wire import flag, string
 
 CORRUPT = "Data directory is damaged"

@@ -97,13 +97,6 @@ def said(ensemble, text, java=None):
     zk.wait_for(f"a log to say {text!r} (Java: {java!r})", lambda: any(map(has_logged, ensemble)))
 
 
-def wait_leader_among(servers, deadline=40):
-    def find():
-        return next((s for s in servers if s.mode() == "leader"), None)
-
-    return zk.wait_for("a new leader", find, deadline)
-
-
 class Load(threading.Thread):
     """A kazoo client that writes all the while and keeps what was acknowledged, and whether its
     session ever expired.
@@ -221,4 +214,4 @@ def lead_without_followers(ensemble, count=5, name="lost"):
         server.start(wait=False)
     for server in others:
         server.wait_serving()
-    return wait_leader_among(others)
+    return zk.wait_leader_among(others)

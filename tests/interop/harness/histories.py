@@ -6,6 +6,7 @@ import time
 from harness import tree, zk
 from harness.ensembles import assert_equal_trees, put, synced
 from harness.log_files import last_logged
+from harness.zk import kill, launch, start
 
 # A server that refuses to join may take syncLimit to log the reason.
 CONFIG = {"tickTime": 400, "syncLimit": 6, "initLimit": 25, "maxSessionTimeout": 40000}
@@ -47,28 +48,6 @@ def run_epochs(servers, *names, count=10, until=lambda: True):
     for server, kind in zip(servers, kinds):
         server.become(kind)
     return paths
-
-
-def start(*servers):
-    """Starts the servers together and waits until all of them serve."""
-    for server in servers:
-        server.start(wait=False)
-    for server in servers:
-        server.wait_serving(90)
-
-
-def launch(*servers):
-    """Starts the servers together and waits until each responds or exits. They may not serve."""
-    for server in servers:
-        server.start(wait=False)
-    for server in servers:
-        responds = lambda s=server: s.word("ruok") == "imok" or not s.alive
-        zk.wait_for("a server to respond or exit", responds, 90)
-
-
-def kill(*servers):
-    for server in servers:
-        server.kill()
 
 
 def wipe_disk(*servers):

@@ -361,36 +361,84 @@ class Server:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:])
 
 
+def start(*servers, wait=True, deadline=90.0):
+    """Starts the servers together, and waits until all of them serve."""
+    for server in servers:
+        server.start(wait=False)
+    if wait:
+        for server in servers:
+            server.wait_serving(deadline)
+
+
+def launch(*servers):
+    """Starts the servers together and waits until each responds or exits. They may not serve."""
+    start(*servers, wait=False)
+    for server in servers:
+        responds = lambda s=server: s.word("ruok") == "imok" or not s.alive
+        wait_for("a server to respond or exit", responds, 90)
+
+
+def kill(*servers):
+    for server in servers:
+        if server.alive:
+            server.kill()
+
+
+def wait_leader_among(servers, deadline=40.0):
+    def find():
+        return next((s for s in servers if s.alive and s.mode() == "leader"), None)
+
+    return wait_for("a leader", find, deadline)
+
+
 class Ensemble:
     """Servers 1..N that know each other; `kinds` has one kind for each."""
 
     def __init__(
-        self, directory, kinds, config=None, flags=(), observers=(), network=None, apart=False
+        self,
+        lab,
+        kinds,
+        config=None,
+        flags=(),
+        observers=(),
+        *,
+        network=None,
+        apart=False,
+        same_ports=False,
+        program=None,
+        keeps_config=False,
     ):
-        """network: a test_network.Network with a host for each server, instead of 127.0.0.1.
-        apart: each server has a loopback address of its own."""
+        """network: a network.Network with a host for each server, instead of 127.0.0.1.
+        apart: each server has a loopback address of its own.
+        same_ports: like `apart`, but as on real hosts, all use the same ports, and the server lines
+        have no role or client port. Each directory is named after its address.
+        program, keeps_config: those of each Server."""
+        self.servers, lines = [], {"initLimit": 10, "syncLimit": 5}
+        directory, ports = lab.directory / f"ensemble-{len(lab.servers)}", None
         hosts = network.servers if network else [None] * len(kinds)
-        lines = {"initLimit": 10, "syncLimit": 5}
-        clients = [free_port() for _ in kinds]
-        for number, (client, host) in enumerate(zip(clients, hosts), 1):
-            role = "observer" if number in observers else "participant"
-            quorum, election = free_port(), free_port()
-            ip = host.ip if host else f"127.0.0.{number if apart else 1}"
-            lines[f"server.{number}"] = f"{ip}:{quorum}:{election}:{role};{ip}:{client}"
-        # The client ports stand in the server lines; both places would be one too many.
-        lines |= {"clientPort": None, "clientPortAddress": None} | (config or {})
-        self.servers = []
-        for number, (kind, client, host) in enumerate(zip(kinds, clients, hosts), 1):
-            own = dict(lines)
-            if number in observers:
-                own["peerType"] = "observer"
-            server = Server(kind, Path(directory) / str(number), own, flags, client)
-            if apart:
-                server.host = f"127.0.0.{number}"
-            if host:
-                server.host, server.namespace = host.ip, host.namespace
+        for number, (kind, host) in enumerate(zip(kinds, hosts), 1):
+            if not (same_ports and ports):
+                ports = [free_port() for _ in range(3)]
+            client, quorum, election = ports
+            ip = host.ip if host else f"127.0.0.{number if apart or same_ports else 1}"
+            line = f"{ip}:{quorum}:{election}"
+            if same_ports:
+                server = Server(kind, lab.directory / ip, {"clientPortAddress": ip}, flags, client)
+            else:
+                line += f":{'observer' if number in observers else 'participant'};{ip}:{client}"
+                # The client port is in the server line; both places would be one too many.
+                without_port = {"clientPort": None, "clientPortAddress": None}
+                server = Server(kind, directory / str(number), without_port, flags, client)
+            lines[f"server.{number}"] = line
+            server.host, server.namespace = ip, host and host.namespace
+            server.program, server.keeps_config = program, keeps_config
             (server.data / "myid").write_text(f"{number}\n")
             self.servers.append(server)
+        for number, server in enumerate(self.servers, 1):
+            server.config |= lines | (config or {})
+            if number in observers:
+                server.config["peerType"] = "observer"
+        lab.servers += self.servers
 
     def __getitem__(self, number):
         """Server by its id, 1..N."""
@@ -404,24 +452,24 @@ class Ensemble:
         return ",".join(s.address for s in self.servers)
 
     def start(self, wait=True):
-        for server in self.servers:
-            server.start(wait=False)
-        if wait:
-            self.wait_serving()
+        start(*self.servers, wait=wait, deadline=40.0)
         return self
 
-    def start_led_by_last(self):
+    def start_stopped(self):
+        """Starts the servers that do not run, and does not wait for them."""
+        start(*(server for server in self.servers if not server.alive), wait=False)
+
+    def start_led_by_last(self, count=None):
         """The first start, such that the highest id leads: the smallest majority with it starts
-        first."""
-        voters = [s for s in self.servers if s.config.get("peerType") != "observer"]
+        first. count: only so many servers start."""
+        servers = self.servers[:count]
+        voters = [s for s in servers if s.config.get("peerType") != "observer"]
         first = voters[-1 - len(voters) // 2 :]
-        for server in first:
-            server.start(wait=False)
+        start(*first, wait=False)
         wait_for("the last server to lead", lambda: voters[-1].mode() == "leader", 40)
-        for server in self.servers:
-            if server not in first:
-                server.start(wait=False)
-        self.wait_serving()
+        start(*(server for server in servers if server not in first), wait=False)
+        for server in servers:
+            server.wait_serving()
         return self
 
     def wait_serving(self):
@@ -429,19 +477,17 @@ class Ensemble:
             server.wait_serving()
 
     def leader(self, deadline=30.0):
-        def find():
-            return next((s for s in self.servers if s.alive and s.mode() == "leader"), None)
+        return wait_leader_among(self.servers, deadline)
 
-        return wait_for("a leader", find, deadline)
+    def leader_id(self):
+        return self.servers.index(self.leader()) + 1
 
     def stop(self):
         for server in self.servers:
             server.stop()
 
     def kill(self):
-        for server in self.servers:
-            if server.alive:
-                server.kill()
+        kill(*self.servers)
 
 
 class Lab:
@@ -458,15 +504,11 @@ class Lab:
         return server
 
     def ensemble(self, kinds, config=None, flags=(), observers=(), **options):
-        directory = self.directory / f"ensemble-{len(self.servers)}"
-        ensemble = Ensemble(directory, kinds, config, flags, observers, **options)
-        self.servers.extend(ensemble.servers)
-        return ensemble
+        return Ensemble(self, kinds, config, flags, observers, **options)
 
     def close(self, failed=False):
+        kill(*self.servers)
         for server in self.servers:
-            if server.alive:
-                server.kill()
             if failed:
                 print(f"--- log of {server.kind} on {server.address}:\n{server.tail()}")
         shutil.rmtree(self.directory, ignore_errors=True)

@@ -84,8 +84,7 @@ def test_a_discarded_proposal_is_never_a_fact(lab):
     output = run("history", "/discarded", "--from", leader.data).stdout
     assert "[unconfirmed]" in output and "complete" not in output
 
-    for server in others:
-        server.start(wait=False)
+    zk.start(*others, wait=False)
     cluster.run("put", "/later", via=cluster.ensemble.leader())
     leader.start()
     assert paths(history(*SINCE, *cluster.options(via=leader))) == ["/kept", "/later"]

@@ -7,7 +7,7 @@ import pytest
 import wire
 from harness import tree, zk
 from harness.disks import add_disks
-from harness.ensembles import assert_one_tree, put, wait_leader_among
+from harness.ensembles import assert_one_tree, put
 from wire import buffer, create, i32, multi, string
 
 MB = 1 << 20
@@ -82,7 +82,7 @@ def test_a_leader_whose_disk_hangs(ensemble):
     leader, follower = ensemble[3], ensemble[1]
     leader.disk.hang()
     write_until_it_leaves(leader, follower, ensemble)
-    wait_leader_among([ensemble[1], ensemble[2]])
+    zk.wait_leader_among([ensemble[1], ensemble[2]])
     follower.wait_serving()
     put(tree.client(follower), "/without")
     leader.disk.resume()

@@ -10,11 +10,12 @@ from kazoo.client import KazooClient
 from harness import backups, corruption, histories, zk
 from harness.certificates import CertificateAuthority
 from harness.corruption import assert_all_serve, current_log, new_ensemble, wait_logged
-from harness.histories import SameLeader, assert_no_alarm, kill, launch, start, write
+from harness.histories import SameLeader, assert_no_alarm, write
 from harness.latency import slow_links
 from harness.model.two_ensembles import TwoEnsembles
 from harness.operator_commands import REFUSED, UNHEALTHY, Cluster
 from harness.reconfig import make_standalone, reconfigure
+from harness.zk import kill, launch, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 

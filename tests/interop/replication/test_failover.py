@@ -7,7 +7,7 @@ import pytest
 
 from harness import failover, tree, zk
 from harness.counters import counting, curator
-from harness.ensembles import assert_one_tree, wait_leader_among
+from harness.ensembles import assert_one_tree
 from harness.failover import LONG_SYNC_LIMIT, make_leader, tolerating_stalls, transfer
 from harness.sessions import closed
 from harness.transports import PLAINTEXT
@@ -89,7 +89,7 @@ def test_clients_do_not_notice_leader_failures(network, size, transport, long):
                 make_leader(ensemble, size)
                 advance()
                 with failure(victim, network):
-                    wait_leader_among(survivors)
+                    zk.wait_leader_among(survivors)
                     advance()
                     advance_curator()
                 zk.wait_for("the old leader to follow", lambda: victim.mode() == "follower", 60)
@@ -123,7 +123,7 @@ def test_a_timeout_of_zero_disables_fast_failover(lab):
     failover.assert_stays(2, lambda: ensemble[1].mode() == ensemble[2].mode() == "follower")
     leader.kill()
     assert closed(client)
-    wait_leader_among([ensemble[1], ensemble[2]])
+    zk.wait_leader_among([ensemble[1], ensemble[2]])
 
 
 def test_an_invalid_timeout_is_replaced_by_the_default(lab):
@@ -137,4 +137,4 @@ def test_an_invalid_timeout_is_replaced_by_the_default(lab):
     assert_one_tree(ensemble)
     leader = ensemble.leader()
     leader.pause()
-    wait_leader_among([server for server in ensemble if server is not leader])
+    zk.wait_leader_among([server for server in ensemble if server is not leader])

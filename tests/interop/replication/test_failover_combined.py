@@ -9,7 +9,7 @@ from kazoo.exceptions import ConnectionLoss
 from harness import corruption, failover, transports, tree, zk
 from harness.admin_server import SUPER
 from harness.counters import KINDS, WAIT_SECONDS, RawCounter, counting
-from harness.ensembles import assert_one_tree, is_logged, wait_leader_among
+from harness.ensembles import assert_one_tree, is_logged
 from harness.failover import LONG_SYNC_LIMIT, tolerating_stalls
 from harness.quorum_tls import TLS_ONLY, stores
 from harness.reconfig import membership, reconfigure
@@ -27,7 +27,7 @@ def kill_leader_unnoticed(ensemble, **options):
     survivors = [server for server in ensemble if server is not leader]
     with counting(survivors, **options) as advance:
         leader.kill()
-        wait_leader_among(survivors)
+        zk.wait_leader_among(survivors)
         advance()
         leader.start()
     assert_one_tree(ensemble)
@@ -64,7 +64,7 @@ def test_the_leader_fails_after_a_reconfiguration():
             zk.wait_for("the promotion", lambda: ensemble[4].mode() == "follower")
             advance()
             ensemble[3].kill()
-            wait_leader_among(survivors)
+            zk.wait_leader_among(survivors)
         assert_one_tree(survivors)
 
     tolerating_stalls(scenario)
@@ -91,7 +91,7 @@ def test_the_leader_fails_during_a_reconfiguration(lab):
         ensemble[4].resume()
         with pytest.raises(ConnectionLoss):
             reply.get(timeout=WAIT_SECONDS)
-        wait_leader_among(survivors)
+        zk.wait_leader_among(survivors)
     finally:
         admin.stop()
         admin.close()

@@ -6,7 +6,7 @@ import pytest
 
 import wire
 from harness import failover, tree, zk
-from harness.ensembles import assert_one_tree, put, synced, wait_leader_among
+from harness.ensembles import assert_one_tree, put, synced
 from harness.failover import LONG_SYNC_LIMIT, transfer
 from harness.sessions import EPHEMERAL, closed, exists, session_moves
 from wire import create, string
@@ -51,7 +51,7 @@ def test_a_java_observer_drops_its_client_before_the_session_expires(lab, networ
     else:
         for number in majority:
             network.cut(deposed[1], number)
-    successor = wait_leader_among([ensemble[number] for number in majority])
+    successor = zk.wait_leader_among([ensemble[number] for number in majority])
     successor.wait_serving()
     tree.wait_gone(successor, "/lock")
     # Had the observer kept the connection, it would answer from its stale tree.
@@ -82,7 +82,7 @@ def test_a_deposed_leader_does_not_answer_sync(lab, network):
     client = synced(deposed)
     for number in (1, 2):
         network.cut(3, number)
-    put(tree.client(wait_leader_among(followers)), "/new")
+    put(tree.client(zk.wait_leader_among(followers)), "/new")
     assert deposed.mode() == "leader"
     assert exists(client, "/new") == NO_NODE
     client.socket.settimeout(2)
@@ -98,4 +98,4 @@ def test_with_a_java_voter_an_election_disconnects_clients_and_keeps_their_sessi
     assert_one_tree(ensemble)
     ensemble[3].kill()
     assert closed(client)
-    assert exists(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/lock") == 0
+    assert exists(synced(zk.wait_leader_among([ensemble[1], ensemble[2]])), "/lock") == 0

@@ -7,7 +7,6 @@ import pytest
 
 import wire
 from harness import failover, tree, zk
-from harness.ensembles import wait_leader_among
 from harness.sessions import EPHEMERAL, exists, sees
 from wire import create
 
@@ -28,7 +27,7 @@ def replace_leader(ensemble, cause):
         old.pause()
     else:
         zk.wait_for("a transfer", lambda: failover.transfer(old)[0] == 200)
-    new = wait_leader_among([server for server in ensemble if server is not old])
+    new = zk.wait_leader_among([server for server in ensemble if server is not old])
     old.resume()
     zk.wait_for("the old leader to follow", lambda: old.mode() == "follower")
     return new

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness import tree, zk
-from harness.ensembles import CONFIG, put, synced, wait_leader_among
+from harness.ensembles import CONFIG, put, synced
 from harness.network import SUBNET
 
 TICK = 500
@@ -96,7 +96,7 @@ def test_listening_on_all_addresses(lab, quorum_kind, network, names, name):
             assert listening(server)[port] in ("*", "0.0.0.0", "[::]")
     leader.kill()
     others = [server for server in ensemble if server is not leader]
-    wait_leader_among(others)
+    zk.wait_leader_among(others)
     leader.start()
     own = {(server.host, name.format(number)) for number, server in enumerate(ensemble, 1)}
     assert names.asked.isdisjoint(own)
@@ -127,7 +127,7 @@ def test_a_server_that_moves(lab, quorum_kind, network, names, number):
     network.unplug(number)
     moving.kill()
     others = [server for server in ensemble if server is not moving]
-    leader = wait_leader_among(others)
+    leader = zk.wait_leader_among(others)
     network.move(number, 50)
     moving.host = names.addresses[f"zk{number}.test"] = f"{SUBNET}50"
     moving.start()
@@ -137,7 +137,7 @@ def test_a_server_that_moves(lab, quorum_kind, network, names, number):
     # Those that remain have all there is: the one with the greater number leads.
     leader.kill()
     left = [server for server in ensemble if server.alive]
-    wait_leader_among(left[-1:])
+    zk.wait_leader_among(left[-1:])
     left[0].wait_serving()
 
 
@@ -160,14 +160,14 @@ def test_a_leader_who_is_not_found(third_not_found, names):
     zk.wait_for("the third to be elected", lambda: port in listening(third))
     zk.wait_for("the others to look for it", lambda: names.asked.issuperset(names.unanswered))
     third.kill()
-    wait_leader_among([first, second], 15)
+    zk.wait_leader_among([first, second], 15)
 
 
 def test_who_is_not_found_may_call(third_not_found, names):
     first, second, third = third_not_found
     first.start(wait=False)
     second.start(wait=False)
-    wait_leader_among([first, second], 15)
+    zk.wait_leader_among([first, second], 15)
     zk.wait_for("them to look for the third", lambda: names.asked.issuperset(names.unanswered))
     third.start(wait=False)
     third.wait_serving(15)
@@ -182,7 +182,7 @@ def test_a_name_server_that_falls_silent(lab, quorum_kind, network, names):
     zk.wait_for("each to have looked for all", lambda: names.asked.issuperset(everything))
     names.unanswered = everything
     ensemble.leader().kill()
-    wait_leader_among([server for server in ensemble if server.alive], 15)
+    zk.wait_leader_among([server for server in ensemble if server.alive], 15)
 
 
 @pytest.mark.parametrize("swallows", (1, 3))
@@ -194,9 +194,8 @@ def test_nobody_waits_for_an_election_port_that_swallows_packets(
     others = [server for server in ensemble if server is not ensemble[swallows]]
     for other in {1, 2, 3} - {swallows}:
         network.drop(swallows, other, swallows)
-    for server in others:
-        server.start(wait=False)
-    wait_leader_among(others, 20)
+    zk.start(*others, wait=False)
+    zk.wait_leader_among(others, 20)
 
 
 def test_an_election_port_that_swallows_packets_is_given_up(lab, quorum_kind, network):
@@ -224,7 +223,7 @@ def test_a_leader_whose_port_swallows_packets_is_given_up(lab, quorum_kind, netw
     network.servers[2].run(f"iptables -A INPUT -s {ensemble[1].host} -p tcp --dport {port} -j DROP")
     for server in (ensemble[3], ensemble[2]):
         server.start(wait=False)
-    wait_leader_among([ensemble[3]])
+    zk.wait_leader_among([ensemble[3]])
     # Five minutes: far longer than the test waits.
     ensemble[1].config["initLimit"] = 600
     ensemble[1].start(wait=False)

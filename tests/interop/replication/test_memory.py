@@ -20,7 +20,7 @@ from harness import client_tls, operator_commands, quorum_tls, tree, zk
 from harness.admin_server import SUPER, wait_for_http
 from harness.cgroups import MemoryCgroup
 from harness.disks import Disk, build_library
-from harness.ensembles import SLOW_DETECTION, put, synced, wait_leader_among
+from harness.ensembles import SLOW_DETECTION, put, synced
 from harness.metrics import parse_metrics, scrape, with_metrics
 from wire import buffer, create, flag, i32, multi, string
 
@@ -332,7 +332,7 @@ def test_a_tree_that_does_not_fit_twice(lab, confine, leader_kind):
     ensemble[1].wait_logged(DISCARDING)
     ensemble[3].kill()
     survivors = [ensemble[1], ensemble[2]]
-    added = fill(tree.client(wait_leader_among(survivors, 300)), "/more")
+    added = fill(tree.client(zk.wait_leader_among(survivors, 300)), "/more")
     assert len(paths + added) == (192 << 20) // len(LARGE)
     assert_everywhere(survivors, paths + added, LARGE)
 
@@ -665,7 +665,7 @@ def test_a_seeded_mix(lab, confine, authority, megabytes, percent):
             killed = ensemble.leader(300)
             survivors = [server for server in ensemble if server is not killed]
             killed.kill()
-            writer = tree.client(wait_leader_among(survivors, 300))
+            writer = tree.client(zk.wait_leader_among(survivors, 300))
             writer.socket.settimeout(120)
             # More than the leader keeps in memory for a DIFF.
             rewrite(writer, mix.large[0], 12 * megabytes // 256)

@@ -7,14 +7,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import (
-    SHORT_LIVED,
-    assert_one_tree,
-    begin,
-    put,
-    synced,
-    wait_leader_among,
-)
+from harness.ensembles import SHORT_LIVED, assert_one_tree, begin, put, synced
 from wire import buffer, create, flag, i32, multi, string
 
 
@@ -162,7 +155,7 @@ def test_leader_killed_and_back(lab, mix):
         old = ensemble.leader()
         old.stop() if round_ == 1 else old.kill()
         others = [s for s in ensemble if s is not old]
-        new = wait_leader_among(others)
+        new = zk.wait_leader_among(others)
         for server in others:
             server.wait_serving()
             path = f"/round-{round_}-{server.port}"

@@ -59,7 +59,7 @@ def test_leader_isolated(cluster, network):
     for other in others:
         network.cut(number, other)
     zk.wait_for("the isolated leader to step down", lambda: refuses(leader), NOTICED)
-    zk.wait_for("a new leader", lambda: any(ensemble[n].mode() == "leader" for n in others), 40)
+    zk.wait_leader_among([ensemble[n] for n in others])
     writes(clients, 20)
     assert epoch(ensemble.leader()) == old_epoch + 1
     assert session_ids(clients) == sessions
@@ -96,7 +96,7 @@ def test_halves(cluster, network):
         network.cut(one, other)
     for number in few:
         zk.wait_for("the two to refuse", lambda n=number: refuses(ensemble[n]), NOTICED)
-    zk.wait_for("a new leader", lambda: any(ensemble[n].mode() == "leader" for n in many), 40)
+    zk.wait_leader_among([ensemble[n] for n in many])
     writes(clients, 20)
     assert all(refuses(ensemble[number]) for number in few)
     network.heal()
@@ -206,7 +206,7 @@ def test_leader_paused(cluster):
     leader = ensemble.leader()
     leader.pause()
     others = [s for s in ensemble if s is not leader]
-    zk.wait_for("a new leader", lambda: any(s.mode() == "leader" for s in others), 40)
+    zk.wait_leader_among(others)
     writes(clients, 20)
     leader.resume()
     settle(ensemble, clients)

@@ -119,7 +119,7 @@ def test_masters_come_and_go(masters):
     # Another leader: every observer is let go, and comes back.
     leader = servers.leader()
     leader.kill()
-    zk.wait_for("another leader", lambda: any(s.mode() == "leader" for s in servers if s.alive), 60)
+    zk.wait_leader_among(servers, 60)
     wait_master(servers)
     mine = reconnect(watching, mine)
     tree.must(mine, wire.CREATE, create("/under-another-leader"))

@@ -289,7 +289,7 @@ def test_observer(lab, quorum_kind, voters, observer):
     assert connect(watching, like=mine).session == mine.session
     # Another leader.
     leader.kill()
-    zk.wait_for("another", lambda: any(s.mode() == "leader" for s in servers if s is not leader))
+    zk.wait_leader_among([s for s in servers if s is not leader], 30)
     watching.wait_serving()
     again = connect(watching, like=mine)
     assert again.session == mine.session

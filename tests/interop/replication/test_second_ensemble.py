@@ -6,8 +6,9 @@ import pytest
 
 from harness import operator_commands, zk
 from harness.corruption import NO_QUORUM, assert_all_serve, assert_idle_until, current_log
-from harness.histories import kill, launch, start, wipe_disk, write
+from harness.histories import wipe_disk, write
 from harness.operator_commands import Cluster
+from harness.zk import kill, launch, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 

@@ -81,10 +81,7 @@ def test_three_become_five_by_restarts(lab, quorum_kind):
     five = members(ensemble, 5)
     for number in (1, 2, 3):
         ensemble[number].config.update({"server.4": None, "server.5": None})
-    for number in (1, 2, 3):
-        ensemble[number].start(wait=False)
-    for number in (1, 2, 3):
-        ensemble[number].wait_serving()
+    zk.start(*ensemble.servers[:3], deadline=40)
     with Loads(ensemble) as loads:
         rewrite(ensemble, (4, 5, 1, 2, 3), loads, five)
         # Three of five are a quorum, which they are not by a configuration that has but three.

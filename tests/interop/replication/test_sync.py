@@ -17,7 +17,6 @@ from harness.ensembles import (
     put,
     put_many,
     synced,
-    wait_leader_among,
 )
 from wire import flag, string
 
@@ -201,7 +200,7 @@ def test_a_leader_comes_back_from_an_epoch_of_its_own(lab, quorum_kind, learning
     leader = lead_without_followers(ensemble)
     learner.start()
     leader.kill()
-    wait_leader_among([server for server in ensemble if server.alive])
+    zk.wait_leader_among([server for server in ensemble if server.alive])
     leader.start()
     put(tree.client(leader), "/after")
     learner.kill()

@@ -8,7 +8,7 @@ from kazoo.client import KazooClient
 from harness import failover, tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
 from harness.counters import counting
-from harness.ensembles import assert_one_tree, put, wait_leader_among
+from harness.ensembles import assert_one_tree, put
 from harness.failover import LONG_SYNC_LIMIT, epoch, tolerating_stalls, transfer
 from harness.quorum_tls import TLS_ONLY, stores
 from harness.reconfig import make_standalone
@@ -125,7 +125,7 @@ def test_removing_the_leader_under_load(asked):
         try:
             with counting(survivors):
                 assert b"server.3=" not in admin.reconfig(None, "3", None)[0]
-                wait_leader_among(survivors)
+                zk.wait_leader_among(survivors)
         finally:
             admin.stop()
             admin.close()

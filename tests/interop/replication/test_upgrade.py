@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from harness import backups, releases, tree, zk
-from harness.ensembles import CONFIG, Loads, assert_one_tree, put_many, wait_leader_among
+from harness.ensembles import CONFIG, Loads, assert_one_tree, put_many
 from harness.operator_commands import Cluster
 
 
@@ -34,7 +34,7 @@ def test_upgrade_and_rollback_under_load(lab, release, leader_first):
                 loads.advance()
                 leader = ensemble.leader()
                 leader.kill()
-                wait_leader_among([server for server in ensemble if server is not leader])
+                zk.wait_leader_among([server for server in ensemble if server is not leader])
                 leader.start()
                 loads.advance()
             loads.assert_nobody_lost()

@@ -8,10 +8,10 @@ import pytest
 
 from harness import client_tls, zk
 from harness.client_tls import system_properties
-from harness.ensembles import CONFIG, assert_equal_trees, put, said, synced, wait_leader_among
-from harness.histories import start
+from harness.ensembles import CONFIG, assert_equal_trees, put, said, synced
 from harness.quorum_tls import TLS_ONLY, election_port, stores
 from harness.shells import our_shell, run
+from harness.zk import start
 
 SETTING = "ssl.quorum.allowReverseDnsLookup"
 REJECTED_BY_JAVA = "Failed to verify"
@@ -38,7 +38,7 @@ def ensemble(lab, quorum_kind, authority, network, names):
 def assert_fails_over(ensemble):
     put(synced(ensemble[1]), "/first")
     ensemble[3].kill()
-    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/second")
+    put(synced(zk.wait_leader_among([ensemble[1], ensemble[2]])), "/second")
     ensemble[3].start()
     # Java writes the resolved hostnames into its own /zookeeper/config.
     assert_equal_trees(ensemble.servers, ["/first", "/second"], with_config=False)
@@ -104,7 +104,7 @@ def test_name_servers_fail(ensemble, quorum_kind, names, how):
         names.close()
     ensemble.leader().kill()
     others = [server for server in ensemble if server.alive]
-    put(synced(wait_leader_among(others, 20)), "/without")
+    put(synced(zk.wait_leader_among(others, 20)), "/without")
     said(others, "Using the last known name")
 
 

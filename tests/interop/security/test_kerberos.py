@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness import javatools, quorum_sasl, tree, zk
-from harness.ensembles import CONFIG, assert_one_tree, put, said, synced, wait_leader_among
+from harness.ensembles import CONFIG, assert_one_tree, put, said, synced
 from harness.kdc import REALM, Realm, section
 from harness.shells import java_shell, our_shell, run
 from wire import GET_DATA, SASL, buffer, flag, i32, string
@@ -204,7 +204,7 @@ def test_servers(lab, quorum_kind, realm, java):
     ensemble = lab.ensemble(kinds, CONFIG | QUORUM_SASL, flags(realm, files[0])).start_led_by_last()
     put(synced(ensemble[1]), "/a")
     ensemble[3].kill()
-    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/b")
+    put(synced(zk.wait_leader_among([ensemble[1], ensemble[2]])), "/b")
     ensemble[3].flags = flags(realm, files[1])
     ensemble[3].start(wait=False)
     said(
@@ -252,7 +252,7 @@ def test_expired_tickets_are_replaced(lab, quorum_kind, realm):
     end = time.time() + seconds + 1
     zk.wait_for("the tickets to expire", lambda: time.time() > end)
     ensemble[3].kill()
-    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/later")
+    put(synced(zk.wait_leader_among([ensemble[1], ensemble[2]])), "/later")
     assert realm.logins(member) > before
 
 
@@ -293,7 +293,7 @@ def test_a_ticket_for_an_old_key_is_replaced(lab, only_ours, realm):
     realm.rotate(second, keytab)
     ensemble[2].start()
     ensemble[3].kill()
-    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
+    assert zk.wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
     assert realm.tickets(first, second) > 1
 
 
@@ -327,7 +327,7 @@ def test_a_rejected_ticket_is_kept_until_it_is_replaced(lab, only_ours, realm, r
     ensemble[3].kill()
     ensemble[2].wait_logged("Failed to authenticate using SASL")
     moved.rename(keytab)
-    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
+    assert zk.wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
 
 
 def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
@@ -343,6 +343,6 @@ def test_valid_tickets_need_no_kdc(lab, only_ours, realm, request):
     realm.kdc.send_signal(signal.SIGSTOP)
     request.addfinalizer(lambda: realm.kdc.send_signal(signal.SIGCONT))
     ensemble[3].kill()
-    assert wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
+    assert zk.wait_leader_among([ensemble[1], ensemble[2]]) is ensemble[2]
     put(synced(ensemble[2]), "/later")
     ensemble[3].start(wait=False).wait_logged("Kerberos KDC is not responding")

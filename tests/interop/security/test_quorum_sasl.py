@@ -50,9 +50,7 @@ def test_unauthenticated_peers_are_rejected(lab, quorum_kind, java):
         ("wrong", {}, jaas_flags(lab.directory, "kept-too"), WRONG_PASSWORD),
     ]:
         ensemble[3].config, ensemble[3].flags = valid[0] | lines, flags
-        for server in ensemble:
-            if not server.alive:
-                server.start(wait=False)
+        ensemble.start_stopped()
         said(ensemble, *reason)
         ensemble[1].wait_serving()
         put(synced(ensemble[1]), "/" + name)

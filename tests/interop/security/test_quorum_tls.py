@@ -8,7 +8,7 @@ import pytest
 
 from harness import operator_commands, zk
 from harness.certificates import CertificateAuthority, run
-from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced, wait_leader_among
+from harness.ensembles import CONFIG, Loads, assert_one_tree, put, said, synced
 from harness.quorum_tls import PLAIN, TLS_ONLY, TLS_UNIFIED, UNIFIED, election_port, stores
 
 
@@ -21,7 +21,7 @@ def test_ensembles(lab, quorum_kind, authority, java):
     put(connection, "/first")
     connection.end()
     ensemble[3].kill()
-    leader = wait_leader_among([ensemble[1], ensemble[2]])
+    leader = zk.wait_leader_among([ensemble[1], ensemble[2]])
     connection = synced(leader)
     put(connection, "/second")
     connection.end()
@@ -93,9 +93,7 @@ def test_untrusted_peers_are_rejected(lab, quorum_kind, authority):
     valid = dict(ensemble[3].config)
     for name, (lines, *reasons) in wrong.items():
         ensemble[3].config |= lines
-        for server in ensemble:
-            if not server.alive:
-                server.start(wait=False)
+        ensemble.start_stopped()
         said(ensemble, *reasons)
         ensemble[1].wait_serving()
         put(synced(ensemble[1]), "/" + name)
@@ -112,8 +110,7 @@ def test_a_rejected_server_warns_once_a_minute(lab, only_ours, authority):
     *others, rejected = ensemble
     rejected.config |= stores(CertificateAuthority(lab.directory))
     rejected.config["ssl.quorum.trustStore.location"] = authority.pem
-    for server in ensemble:
-        server.start(wait=False)
+    ensemble.start(wait=False)
     said([rejected], warning)
     for server in others:
         said([server], "invalid peer certificate")
@@ -128,8 +125,7 @@ def test_hostname_verification(lab, quorum_kind, authority):
     lines = CONFIG | TLS_ONLY | {"fips-mode": "false"}
     ensemble = lab.ensemble([quorum_kind] * 3, lines | stores(authority, **checks))
     ensemble[3].config |= stores(authority, "elsewhere", **checks)
-    for server in ensemble:
-        server.start(wait=False)
+    ensemble.start(wait=False)
     said(ensemble, "the peer's certificate does not match", "Failed to verify")
     ensemble[1].wait_serving()
     put(synced(ensemble[1]), "/a")

@@ -11,7 +11,7 @@ import pytest
 from harness import zk
 from harness.aged_certificates import issue_aged
 from harness.certificates import CertificateAuthority
-from harness.ensembles import put, synced, wait_leader_among
+from harness.ensembles import put, synced
 from harness.metrics import samples, with_metrics
 from harness.operator_commands import UNREACHABLE, Cluster, run
 from harness.prerequisites import unavailable
@@ -112,9 +112,9 @@ def members(lab, keystores, truststores, config=None):
 
 
 def assert_survives_an_election(cluster):
-    leader = wait_leader_among(cluster.servers)
+    leader = zk.wait_leader_among(cluster.servers)
     leader.kill()
-    put(synced(wait_leader_among([it for it in cluster.servers if it is not leader])), "/after")
+    put(synced(zk.wait_leader_among([it for it in cluster.servers if it is not leader])), "/after")
 
 
 @pytest.mark.long(keep=["mode"])
@@ -441,4 +441,4 @@ def test_each_direction_can_have_its_own_certificate_and_ca(lab, ca, long):
         server.wait_logged(HELD_BACK)
         assert REJECTED in check(server)
         cluster[3].kill()
-        wait_leader_among(cluster.servers[:2])
+        zk.wait_leader_among(cluster.servers[:2])

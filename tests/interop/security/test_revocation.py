@@ -330,8 +330,7 @@ def test_ensembles(lab, quorum_kind, ca, responder, method):
     lines["ssl.quorum.hostnameVerification"] = "false"
     ensemble = lab.ensemble([quorum_kind, zk.JAVA, quorum_kind], lines)
     ensemble[3].config |= stores(ca, "revoked")
-    for server in ensemble:
-        server.start(wait=False)
+    ensemble.start(wait=False)
     said(
         ensemble,
         "Certificate has been revoked: CN=revoked, according to",

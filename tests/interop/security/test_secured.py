@@ -10,7 +10,7 @@ from kazoo.security import make_acl, make_digest_acl
 
 from harness import client_tls, quorum_sasl, sasl, tree, zk
 from harness.certificates import PASSWORD
-from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced, wait_leader_among
+from harness.ensembles import CONFIG, Loads, assert_one_tree, put, synced
 from harness.quorum_tls import PLAIN, TLS_ONLY, TLS_UNIFIED, UNIFIED
 
 LOGIN = {"mechanism": "DIGEST-MD5", "username": "bob", "password": "bobsecret"}
@@ -111,7 +111,7 @@ def test_each_kind_leads(lab, quorum_kind, authority, tls, sasl):
     protect(ensemble.start_led_by_last()[1], authority)
     assert_protected(ensemble[2], authority)
     ensemble[3].kill()
-    put(synced(wait_leader_among([ensemble[1], ensemble[2]])), "/without")
+    put(synced(zk.wait_leader_among([ensemble[1], ensemble[2]])), "/without")
     assert_protected(ensemble[3].start(), authority)
     assert_one_tree(ensemble, [*ACLS, "/without"])
 

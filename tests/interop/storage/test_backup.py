@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import corruption, histories, operator_commands, zk
+from harness import corruption, operator_commands, zk
 from harness.backups import (
     FLAGS,
     contents,
@@ -398,9 +398,9 @@ def test_an_uneven_restore_never_diverges(lab):
     cluster.ensemble.stop()
     for server in (one, two):
         restore(server, backup)
-    histories.launch(three)
+    zk.launch(three)
     for server in (one, two):
-        histories.launch(server)
+        zk.launch(server)
         corruption.wait_logged(server, "Joining an existing ensemble")
     corruption.assert_no_intact_quorum(three)
 
@@ -408,7 +408,7 @@ def test_an_uneven_restore_never_diverges(lab):
     cluster.ensemble.stop()
     restore(one, backup, "--to-zxid", zxids[1])
     restore(two, backup, "--to-zxid", zxids[0])
-    histories.start(one, two)
+    zk.start(one, two)
     three.start(wait=False)
     assert_all_have(trees[1])
 

@@ -9,8 +9,9 @@ import wire
 from harness import tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
 from harness.ensembles import SLOW_DETECTION, assert_equal_trees
-from harness.histories import eventually, kill, launch, new_ensemble, start, write
+from harness.histories import eventually, new_ensemble, write
 from harness.log_files import files, last_logged
+from harness.zk import kill, launch, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 PATH, ORIGINAL, ALTERED = "/value", b"original value", b"modified value"

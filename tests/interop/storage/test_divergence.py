@@ -14,7 +14,6 @@ from harness.ensembles import (
     assert_equal_trees,
     lead_without_followers,
     synced,
-    wait_leader_among,
 )
 from harness.histories import (
     SameLeader,
@@ -329,7 +328,7 @@ def test_epochs_without_a_transaction(lab):
     for _ in range(4):
         killed = ensemble.leader()
         killed.kill()
-        wait_leader_among([server for server in ensemble if server.alive])
+        zk.wait_leader_among([server for server in ensemble if server.alive])
         start(killed)
     assert_no_alarm(ensemble, kept)
 
@@ -390,7 +389,7 @@ def test_one_of_two_servers_continues_with_an_oracle(lab):
     kept = write(ensemble, "both")
     for server in ensemble:
         server.kill()
-        wait_leader_among([s for s in ensemble if s is not server])
+        zk.wait_leader_among([s for s in ensemble if s is not server])
         kept += write(ensemble, f"without-{server.port}")
         start(server)
     assert_no_alarm(ensemble, kept)

@@ -8,9 +8,10 @@ import pytest
 
 from harness import backups, operator_commands, zk
 from harness.corruption import assert_all_serve
-from harness.histories import kill, launch, start, write
+from harness.histories import write
 from harness.operator_commands import UNHEALTHY, Cluster
 from harness.reconfig import make_standalone
+from harness.zk import kill, launch, start
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -32,8 +33,8 @@ class Outage:
         """`has_elected`: the others first elect a leader without the survivor."""
         if has_elected:
             self.survivor.kill()
-            zk.wait_for("a leader", lambda: any(it.mode() == "leader" for it in self.failed))
-        kill(*(server for server in self.cluster.servers if server.alive))
+            zk.wait_leader_among(self.failed, 30)
+        kill(*self.cluster.servers)
 
     def _serve(self):
         start(*self.serving)

@@ -10,8 +10,9 @@ import pytest
 
 from harness import backups, corruption, histories, releases, zk
 from harness.corruption import assert_all_serve, assert_no_intact_quorum, recover, wait_logged
-from harness.histories import kill, launch, run_epochs, start, write
+from harness.histories import run_epochs, write
 from harness.reconfig import membership, reconfigure
+from harness.zk import kill, launch, start
 
 pytestmark = corruption.ours_only
 

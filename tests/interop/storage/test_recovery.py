@@ -23,7 +23,8 @@ from harness.corruption import (
     wait_logged,
 )
 from harness.ensembles import Loads
-from harness.histories import SameLeader, errors, eventually, kill, launch, run_epochs, start, write
+from harness.histories import SameLeader, errors, eventually, run_epochs, write
+from harness.zk import kill, launch, start
 
 pytestmark = corruption.ours_only
 

@@ -15,8 +15,9 @@ from harness.corruption import (
     recover,
     running_ensemble,
 )
-from harness.histories import kill, launch, missing, run_epochs, start, write
+from harness.histories import missing, run_epochs, write
 from harness.reconfig import membership, reconfigure
+from harness.zk import kill, launch, start
 
 pytestmark = corruption.ours_only
 

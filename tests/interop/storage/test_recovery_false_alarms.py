@@ -11,8 +11,9 @@ import wire
 from harness import corruption, histories, tree, zk
 from harness.corruption import assert_all_serve
 from harness.ensembles import put, put_many, synced
-from harness.histories import assert_no_alarm, errors, start, write
+from harness.histories import assert_no_alarm, errors, write
 from harness.reconfig import make_standalone, reconfigure
+from harness.zk import start
 from wire import buffer, create, i32, string
 
 pytestmark = corruption.ours_only

@@ -9,10 +9,11 @@ import wire
 from harness import backups, corruption, tree, zk
 from harness.admin_server import SUPER, admin_command, try_restore, wait_for_http
 from harness.corruption import assert_all_serve, last_zxid, paths_on, recover
-from harness.ensembles import CONFIG, begin, is_logged, wait_leader_among
-from harness.histories import errors, eventually, run_epochs, start, write
+from harness.ensembles import CONFIG, begin, is_logged
+from harness.histories import errors, eventually, run_epochs, write
 from harness.reconfig import membership, reconfigure
 from harness.sessions import connect, java_password
+from harness.zk import start
 from wire import i64, string
 
 pytestmark = corruption.ours_only
@@ -230,7 +231,7 @@ def test_a_member_returns_once_the_restore_of_a_java_leader_is_undone(lab):
     ours, *java = with_admin_servers(lab, [zk.OURS, zk.JAVA, zk.JAVA])
     start(*java)
     paths = write(java, "kept")
-    _, right = download(wait_leader_among(java))
+    _, right = download(zk.wait_leader_among(java))
     assert [upload(server, wrong) for server in java] == [200, 200]
     ours.start(wait=False)
     corruption.wait_logged(ours, "Leader reuses zxids")

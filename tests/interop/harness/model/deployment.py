@@ -131,7 +131,7 @@ class Deployment:
             server.flags = ["-Dzookeeper.admin.enableServer=false"] if is_java else []
             server.launcher = [] if is_java else _with_clock(member.clock_hours)
             member.is_running = True
-        histories.launch(*(member.server for member in self._each(ids)))
+        zk.launch(*(member.server for member in self._each(ids)))
 
     # ---- membership ---------------------------------------------------------------------------
 
@@ -161,7 +161,7 @@ class Deployment:
         self._reconfigure()
         member.server.kill()
         corruption.remove(member.server.directory.glob("zoo.cfg*"))
-        histories.start(member.server)
+        zk.start(member.server)
         self._check()
         member.server.kill()
         histories.wipe_disk(member.server)
@@ -187,14 +187,14 @@ class Deployment:
 
     def run_copy(self) -> None:
         """The copy has all of the data, and neither ensemble sees the other's writes."""
-        histories.start(*self.copies)
+        zk.start(*self.copies)
         for server in self.copies:
             with self._client(server) as client:
                 assert ledger.read(client) == self.copied.znodes, "the copy has other data"
         with self._client(self.copies[0]) as client:
             client.retry(client.delete, ledger.ROOT, recursive=True)
         self._check()
-        histories.kill(*self.copies)
+        zk.kill(*self.copies)
 
     def recreate_container(self, ids: list[int]) -> None:
         """The data volume stays, and the configuration reverts to that of the first start."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import wire
-from harness import corruption, histories, log_files, operator_commands, releases, tree, zk
+from harness import corruption, log_files, operator_commands, releases, tree, zk
 from harness.corruption import NO_QUORUM, current_log
 from harness.model import runbooks
 from harness.model.generator import Step
@@ -142,7 +142,7 @@ class Executor:
             self.running[host].program = self.programs.get(host % 10)
             if self._has_lost_data(host):
                 self.behind.add(host)
-        histories.launch(*(self.running[host] for host in hosts))
+        zk.launch(*(self.running[host] for host in hosts))
 
     def stop(self, hosts: Hosts) -> None:
         self._signal(hosts, signal.SIGTERM)

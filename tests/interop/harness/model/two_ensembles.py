@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from harness import corruption, histories, zk
 from harness.ensembles import put, synced
-from harness.histories import eventually, kill, launch
+from harness.histories import eventually
+from harness.zk import kill, launch
 
 MISTAKES = ("wrong server line", "reused address", "swapped disks")
 ORIGINS = ("copy", "new")
@@ -117,7 +118,7 @@ class TwoEnsembles:
             staging.intact.remove(theirs)
 
     def _cold_start(self, side: Side) -> None:
-        kill(*(server for server in side.servers if server.alive))
+        kill(*side.servers)
         exposed = side.ensemble[self.number]
         if exposed in side.servers:
             launch(exposed)
