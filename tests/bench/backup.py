@@ -162,8 +162,7 @@ def measure(lab: zk.Lab, network: Network, options: argparse.Namespace) -> None:
     operator_commands.HOSTS += "".join(f",IP:{host.ip}" for host in network.servers)
     config = {"autopurge.purgeInterval": 1, "audit.enable": "false"}
     cluster = Cluster(lab, tls=True, config=config, network=network)
-    assert cluster.ensemble
-    cluster.ensemble.start()
+    zk.start(*cluster)
     with superuser(cluster) as client:
         client.create("/load")
         for parent in range(options.znodes // 1000):

@@ -62,7 +62,6 @@ def evict_from_page_cache(backup: Path) -> None:
 
 def drill(cluster: Cluster, backup: Path, *point: str) -> str:
     """Works on one host at a time, as an operator does. Returns the cells of a row."""
-    assert cluster.ensemble
     output = backup.with_name("point")
     evict_from_page_cache(backup)
     started = time.monotonic()
@@ -71,7 +70,7 @@ def drill(cluster: Cluster, backup: Path, *point: str) -> str:
     for server in cluster.servers:
         restore(server, shutil.copytree(output, server.directory / "point"))
     restored = time.monotonic()
-    cluster.ensemble.start()
+    zk.start(*cluster)
     with superuser(cluster) as client:
         client.create("/restored")
     ended = time.monotonic()

@@ -78,11 +78,10 @@ def stopped(lab: zk.Lab, release: releases.Release, target: Path) -> None:
 def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:
     """One of three voters after a reconfiguration and two epochs, and two runs of a backup."""
     program = releases.binary(release.commit)
-    cluster = Cluster(lab, config={"reconfigEnabled": "true"}, flags=FLAGS)
-    assert cluster.ensemble
-    for server in cluster.servers:
-        server.program, server.keeps_config = program, True
-    cluster.ensemble.start_led_by_last()
+    cluster = Cluster(
+        lab, config={"reconfigEnabled": "true"}, flags=FLAGS, program=program, keeps_config=True
+    )
+    cluster.start_led_by_last()
 
     def write_and_back_up(top: str) -> None:
         write(cluster[1], top).end()
@@ -92,9 +91,9 @@ def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:
 
     quorum, election, client = (zk.free_port() for _ in range(3))
     observer = f"server.4=127.0.0.1:{quorum}:{election}:observer;127.0.0.1:{client}"
-    reconfigure(cluster.ensemble, observer, None)
+    reconfigure(cluster, observer, None)
     write_and_back_up("/first")
     restart(cluster[3])
-    cluster.ensemble.wait_serving()
+    cluster.wait_serving()
     write_and_back_up("/second")
     stop_and_keep(cluster[3], cluster[3].kill, target / "member")

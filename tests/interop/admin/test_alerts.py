@@ -41,7 +41,7 @@ def test_oversized_writes_are_shown_but_leave_the_servers_healthy(lab):
 
 def test_a_follower_with_a_stalled_disk_does_not_report_a_missing_leader(lab):
     cluster = Cluster(lab)
-    add_disks(cluster.ensemble, lab.directory)
+    add_disks(cluster, lab.directory)
     follower = with_metrics(cluster[1])
     cluster.start()
     follower.disk.hang()
@@ -88,7 +88,7 @@ def test_a_member_is_not_ready_while_its_client_port_is_taken(lab):
     port = zk.free_port()
     line = member.config["server.1"].replace(f":{member.port}", f":{port}")
     with socket.create_server((member.host, port)):
-        reconfigure(cluster.ensemble, f"server.1={line}", None)
+        reconfigure(cluster, f"server.1={line}", None)
         member.wait_logged("Couldn't bind to")
         status, _, body = member.http("/ready")
         assert status == 503 and b"no client port is open" in body
@@ -104,7 +104,7 @@ def test_a_member_has_a_leader_while_its_sync_advances(lab, network):
     cluster = Cluster(lab, config={"initLimit": 600, "syncLimit": 60}, network=network)
     for server in (cluster[2], cluster[3]):
         server.start(wait=False)
-    client = tree.client(cluster.ensemble.leader())
+    client = tree.client(cluster.leader())
     for number in range(10):
         tree.must(client, wire.CREATE, create(f"/{number}", os.urandom(900_000)))
     network.slow_down(1, "1mbit")

@@ -153,9 +153,7 @@ def fill_disks(lab, size, full, stack):
                 with contextlib.suppress(OSError):
                     if client := sessions.connect(server):
                         create_large(client, time.time_ns())
-            for server in cluster.servers:
-                if not server.alive:
-                    server.start(wait=False)
+            cluster.start_stopped()
 
     supervisor = threading.Thread(target=supervise)
     supervisor.start()

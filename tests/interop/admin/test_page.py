@@ -106,7 +106,7 @@ def test_the_status_page_shows_current_load_and_elections(lab, page):
     for server in cluster.servers:
         zk.wait_for("the AdminServer", lambda server=server: server.http("/ready"))
     assert cluster.http(cluster[3], "transfer_leadership?id=1", "POST")[0] == 200
-    cluster.ensemble.wait_serving()
+    cluster.wait_serving()
     writer, reader = tree.client(cluster[2]), tree.client(cluster[1])
     put(reader, "/<img src=x>")
     open_page(page, cluster[1])

@@ -26,7 +26,7 @@ def start(lab, network, kinds=(zk.OURS,) * 3, has_two_networks=False):
             for key in ("server.1", "server.2", "server.3"):
                 first = server.config[key].split(":participant")[0]
                 server.config[key] = f"{first.replace(SUBNET, SECOND)}|{server.config[key]}"
-    cluster.ensemble.start_led_by_last()
+    cluster.start_led_by_last()
     return cluster
 
 

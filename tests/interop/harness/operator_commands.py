@@ -48,7 +48,7 @@ def run(
     return subprocess.CompletedProcess(process.args, process.returncode, out, err)
 
 
-class Cluster:
+class Cluster(zk.Ensemble):
     """An ensemble with a superuser, an audit log and an AdminServer on each member.
 
     With `tls`, every port requires a certificate, as in the manual. The servers' `word` and `mode`
@@ -73,15 +73,11 @@ class Cluster:
             self.authority = CertificateAuthority(self.directory)
         lines = self.shared_config() | (config or {})
         if len(kinds) == 1:
-            self.ensemble, self.servers = None, [lab.server(kinds[0], lines, flags)]
+            self.servers = [lab.server(kinds[0], lines, flags)]
         else:
-            self.ensemble = lab.ensemble(kinds, lines, flags, **options)
-            self.servers = list(self.ensemble)
+            super().__init__(lab, kinds, lines, flags, **options)
         for server in self.servers:
             self.adopt(server)
-
-    def __getitem__(self, number: int) -> zk.Server:
-        return self.servers[number - 1]
 
     def keystore(self, name: str) -> Path:
         """A PEM file with a key and a certificate for CN=name on the loopback addresses."""
@@ -118,10 +114,10 @@ class Cluster:
         server.config |= {"secureClientPort": server.port, "secureClientPortAddress": server.host}
         server.word = partial(self.word_over_tls, server)  # type: ignore[method-assign]
 
-    def start(self) -> "Cluster":
-        """Starts the servers so that the last one leads."""
-        if self.ensemble:
-            self.ensemble.start_led_by_last()
+    def start(self) -> "Cluster":  # type: ignore[override]
+        """The first start, such that the last server leads. Also waits for the AdminServers."""
+        if len(self.servers) > 1:
+            self.start_led_by_last()
         else:
             self[1].start()
         for server in self.servers:

@@ -102,8 +102,7 @@ def test_moving_the_log_and_a_move_to_the_wrong_directory(lab, count):
 def test_recover_loses_no_log_that_was_moved_to_the_wrong_directory(lab):
     cluster = Cluster(lab, [zk.OURS] * 2).start()
     cluster.run("put", "/a", "kept")
-    for server in cluster.servers:
-        server.kill()
+    cluster.kill()
     server, remedy = cluster[1], "move log.* and lastLog.copy"
     target = server.config["dataLogDir"] = lab.directory / "log-disk"
     target.mkdir()

@@ -48,7 +48,7 @@ def on_hosts(lab, network, kinds=(zk.OURS,) * 3, **options):
 
 
 def start(cluster):
-    cluster.ensemble.start_led_by_last()
+    cluster.start_led_by_last()
     for server in cluster.servers:
         if server.config["admin.enableServer"] == "true":
             address = server.host, server.config["admin.serverPort"]
@@ -103,7 +103,7 @@ def test_every_command_with_a_failed_member(lab, network, fault, role):
     number = 3 if role == "leader" else 1
     kinds = [zk.JAVA if fault == "java" and it == number else zk.OURS for it in (1, 2, 3)]
     cluster = on_hosts(lab, network, kinds, config=RECONFIG)
-    disks.add_disks(cluster.ensemble, lab.directory)
+    disks.add_disks(cluster, lab.directory)
     failed, others = start(cluster)[number], [it for it in (1, 2, 3) if it != number]
     options, backup = naming_first(cluster, failed), lab.directory / "backup"
     if fault == "stalled":
@@ -194,7 +194,7 @@ def test_member_list_fails_while_no_write_commits(lab, has_admin, has_local_sess
     config = {"syncLimit": 600, "admin.enableServer": str(has_admin).lower()}
     config["localSessionsEnabled"] = str(has_local_sessions).lower()
     cluster = Cluster(lab, config=config)
-    disks.add_disks(cluster.ensemble, lab.directory)
+    disks.add_disks(cluster, lab.directory)
     start(cluster)
     assert cluster.json("member", "list")["writes_commit"] is True
     for number in (1, 2):

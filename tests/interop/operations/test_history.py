@@ -38,7 +38,7 @@ def logs_of(server):
 
 def write_without(cluster, server, path):
     server.stop()
-    cluster.run("put", path, via=cluster.ensemble.leader())
+    cluster.run("put", path, via=cluster.leader())
     server.start()
 
 
@@ -79,13 +79,13 @@ def test_a_discarded_proposal_is_never_a_fact(lab):
         server.pause()
     client.create_async("/discarded")
     zk.wait_for("the proposal", lambda: "/discarded" in logged_by(leader))
-    cluster.ensemble.kill()
+    cluster.kill()
     client.stop()
     output = run("history", "/discarded", "--from", leader.data).stdout
     assert "[unconfirmed]" in output and "complete" not in output
 
     zk.start(*others, wait=False)
-    cluster.run("put", "/later", via=cluster.ensemble.leader())
+    cluster.run("put", "/later", via=cluster.leader())
     leader.start()
     assert paths(history(*SINCE, *cluster.options(via=leader))) == ["/kept", "/later"]
     assert "/discarded" not in paths(history(*SINCE, *alone(cluster, leader), code=UNHEALTHY))
@@ -100,7 +100,7 @@ def test_elections_leave_no_gap(lab, implementation):
     for path in ("/a", None, "/b"):
         cluster[2].stop()
         cluster[2].start()
-        cluster.ensemble.wait_serving()
+        cluster.wait_serving()
         if path:
             cluster.run("put", path)
     files = ["--from", cluster[1].data]
@@ -118,7 +118,7 @@ def test_an_election_within_one_log_needs_no_digest(lab):
     cluster.run("put", "/a")
     cluster[3].stop()
     cluster[3].start()
-    cluster.ensemble.wait_serving()
+    cluster.wait_serving()
     cluster.run("put", "/b")
     assert paths(history(*SINCE, "--from", cluster[1].data)) == ["/a", "/b"]
 

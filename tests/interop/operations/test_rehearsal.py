@@ -28,7 +28,7 @@ def rehearse_on_spare_host(network, server, directory, *options):
 def test_a_rehearsal_leaves_when_it_falls_behind(lab, network, tmp_path, long, phase):
     kinds = [zk.JAVA if long else zk.OURS] * 2
     cluster = Cluster(lab, kinds, config={"initLimit": 120}, network=network)
-    cluster.ensemble.start_led_by_last()
+    cluster.start_led_by_last()
     leader = cluster[2]
     client = cluster.client(leader)
     client.create("/state")
@@ -89,13 +89,13 @@ def test_a_wildcard_stands_for_the_member_that_lists_it(lab, network):
         key = f"server.{number}"
         server.config[key] = server.config[key].replace(server.host, "0.0.0.0")
         server.config |= {"admin.serverAddress": "0.0.0.0", "admin.serverPort": 8080}
-    cluster.ensemble.start_led_by_last()
+    cluster.start_led_by_last()
 
     def listed(field, *options, code=0):
         report = json.loads(run("member", "list", "--json", *options, code=code).stdout)
         return [member[field] for member in report["members"]]
 
-    everyone = ["--server", cluster.ensemble.addresses]
+    everyone = ["--server", cluster.addresses]
     superuser = ["--user", "super", "--password-file", cluster.password_file]
     via = ["--via", cluster[1].host, *superuser]
     for options in (everyone, ["--server", cluster[1].address], ["--admin", cluster[1].host], via):

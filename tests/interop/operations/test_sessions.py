@@ -241,7 +241,7 @@ def test_local_and_disconnected_sessions_and_members_that_are_down(lab):
 
 def test_a_leader_that_serves_no_clients(lab):
     cluster = Cluster(lab, [zk.OURS] * 2, config=STABLE | {"leaderServes": "no"})
-    cluster.ensemble.start(wait=False)
+    zk.start(*cluster, wait=False)
     follower = zk.wait_for(
         "a follower", lambda: next(filter(zk.Server.mode, cluster.servers), None)
     )

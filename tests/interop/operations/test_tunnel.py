@@ -66,7 +66,7 @@ def test_every_command_through_one_follower(lab, monkeypatch, tls):
     finally:
         client.stop()
     via(cluster, "leader", "transfer", 2)
-    cluster.ensemble.wait_serving()
+    cluster.wait_serving()
     assert cluster[2].mode() == "leader"
     assert "the one in --via" in via(cluster, "member", "remove", 1, code=REFUSED).stderr
     assert json.loads(via(cluster, "member", "remove", 2, "--json").stdout)["exited"] == [2]

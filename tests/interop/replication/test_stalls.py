@@ -185,7 +185,7 @@ def test_servers_outlast_a_stalled_disk(start):
         zk.wait_for("readiness", lambda it=server: it.http("/ready")[0] == 200, 60)
         zk.wait_for("no alert", lambda it=server: b"Disk stalled" not in it.http("/overview")[2])
         zk.wait_for("a write", lambda it=server: request_session(it).read(), 60)
-    assert_one_tree(ensemble.ensemble, ["/before"])
+    assert_one_tree(ensemble, ["/before"])
 
 
 def test_a_stall_of_another_thread_does_not_excuse_a_hang(start):

@@ -20,10 +20,7 @@ def release(only_ours, request):
 @pytest.mark.parametrize("release", [releases.LAST], indirect=True)
 def test_upgrade_and_rollback_under_load(lab, release, leader_first):
     """The leader is killed at every stage, so that each mix of versions holds an election."""
-    ensemble = lab.ensemble([zk.OURS] * 3, CONFIG, tree.FLAGS)
-    for server in ensemble:
-        server.program = release
-    ensemble.start()
+    ensemble = lab.ensemble([zk.OURS] * 3, CONFIG, tree.FLAGS, program=release).start()
     with Loads(ensemble) as loads:
         for program in (zk.binary(), release):
             while pending := [server for server in ensemble if server.program != program]:

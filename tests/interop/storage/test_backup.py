@@ -62,7 +62,7 @@ def test_backup_under_load_and_restore_onto_empty_hosts(lab, tls):
     cluster, backup = Cluster(lab, tls=tls, flags=FLAGS).start(), lab.directory / "backup"
     data = write(cluster, "/data", 10, 30_000)
     del data["/"]
-    with Loads(cluster.ensemble, 1, **cluster.kazoo_options()) as loads:
+    with Loads(cluster, 1, **cluster.kazoo_options()) as loads:
         with stalled(cluster, "--admin", 100_000, "backup", backup):
             assert "Another backup" in cluster.run("backup", backup, code=REFUSED).stderr
         assert cluster.json("backup", backup)["snapshot_znodes"] > 10
@@ -92,7 +92,7 @@ def test_backup_under_load_and_restore_onto_empty_hosts(lab, tls):
     assert {path.stat().st_mode & 0o077 for path in [backup, *backup.rglob("*")]} == {0}
     assert not list(backup.glob("*.tmp"))
     seen = corruption.last_zxid(cluster[2])
-    cluster.ensemble.kill()
+    cluster.kill()
 
     new = Cluster(lab, tls=tls, flags=FLAGS, config={"reconfigEnabled": str(not tls).lower()})
     kill_while_writing(new[1], backup, "--to-time", point)
@@ -106,7 +106,7 @@ def test_backup_under_load_and_restore_onto_empty_hosts(lab, tls):
         assert served(new, server, view=lambda it: contents(it, "/data")) == data
         assert corruption.last_zxid(server) > seen
     if not tls:
-        reconfigure(new.ensemble, None, "1")
+        reconfigure(new, None, "1")
         assert membership(new[3]).count("server.") == 2
     # The restored ensemble has another history, which the backup does not mistake for the old one.
     report = new.json("backup", backup, via=new[3])
@@ -386,7 +386,7 @@ def test_an_uneven_restore_never_diverges(lab):
     latest = write(cluster, "/c")
 
     def assert_all_have(tree):
-        cluster.ensemble.wait_serving()
+        cluster.wait_serving()
         assert [served(cluster, server) for server in cluster.servers] == [tree] * 3
 
     one.stop()
@@ -395,7 +395,7 @@ def test_an_uneven_restore_never_diverges(lab):
     one.start()
     assert_all_have(latest)
 
-    cluster.ensemble.stop()
+    cluster.stop()
     for server in (one, two):
         restore(server, backup)
     zk.launch(three)
@@ -405,7 +405,7 @@ def test_an_uneven_restore_never_diverges(lab):
     corruption.assert_no_intact_quorum(three)
 
     # A majority with different points, and then a server that was not restored.
-    cluster.ensemble.stop()
+    cluster.stop()
     restore(one, backup, "--to-zxid", zxids[1])
     restore(two, backup, "--to-zxid", zxids[0])
     zk.start(one, two)

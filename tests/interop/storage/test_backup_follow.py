@@ -58,7 +58,7 @@ def test_no_failure_of_a_member_or_of_the_backup_leaves_a_gap(lab):
     cluster, backup = Cluster(lab, tls=True, flags=FLAGS).start(), lab.directory / "backup"
     cluster.run("backup", backup)
     with (
-        Loads(cluster.ensemble, 1, **cluster.kazoo_options()) as loads,
+        Loads(cluster, 1, **cluster.kazoo_options()) as loads,
         Follower(backup, *cluster.options(), "--timeout", 600) as follower,
     ):
         point = mark(cluster, follower, "/first")
@@ -96,7 +96,7 @@ def test_a_member_that_is_cut_off_is_not_waited_for(lab, network):
     """The observer keeps answering, with an old state, for longer than the test waits."""
     config = {"syncLimit": 300, "failoverTimeoutMs": 0}
     cluster = Cluster(lab, config=config, flags=FLAGS, observers=[1], network=network)
-    cluster.ensemble.start()
+    zk.start(*cluster, deadline=40)
     backup = lab.directory / "backup"
     with Follower(backup, *cluster.options(via=cluster[1])) as follower:
         mark(cluster, follower, "/before", cluster[1])
@@ -115,8 +115,7 @@ def test_a_server_that_serves_alone_is_followed_if_it_continues_the_backup(lab, 
     with Follower(backup, *cluster.options()) as follower:
         mark(cluster, follower, "/before", server)
         zk.wait_for("the ensemble's ID", (backup / "backup.ensemble").exists)
-        for member in cluster.servers:
-            member.kill()
+        cluster.kill()
         if case == "survivor":
             corruption.recover(server)
             server.start()

@@ -34,7 +34,7 @@ class Outage:
         if has_elected:
             self.survivor.kill()
             zk.wait_leader_among(self.failed, 30)
-        kill(*self.cluster.servers)
+        self.cluster.kill()
 
     def _serve(self):
         start(*self.serving)
@@ -105,7 +105,7 @@ class Outage:
         (self.survivor.data / "myid").write_text("3\n")
 
     def restore_everywhere(self, source):
-        self.cluster.ensemble.stop()
+        self.cluster.stop()
         for server in self.cluster.servers:
             backups.restore(server, source)
         # The order that loses the survivor's writes without a restore.
@@ -218,7 +218,7 @@ def test_ignored_later_data_is_reported(lab, way, remedy):
     start(*outage.failed)
     launch(outage.survivor)
     # Each session of `member list` would bring the leader nearer to the survivor's last zxid.
-    leader = outage.cluster.ensemble.leader()
+    leader = outage.cluster.leader()
     zk.wait_for("the alert", lambda: IGNORED in alerts(leader), 60, every=0.2)
     outage.wait_for_alert(IGNORED)
     outage.survivor.stop()

@@ -131,7 +131,7 @@ def test_a_time_in_a_gap_before_a_leaders_snapshot_is_refused(lab):
         shutil.copytree(cluster[3].version_2, source, ignore=TEMPORARY)
         _, missed = create(client, "/missed")
     cluster.run("backup", lab.directory / "backup", via=cluster[3])
-    cluster.ensemble.stop()
+    cluster.stop()
     with superuser(cluster.start(), cluster[3]) as client:
         zxid, later = create(client, "/later")
         # Only the next transaction shows that the state still held at that time.
@@ -231,7 +231,7 @@ def test_a_copy_of_a_running_member_is_valid_up_to_the_end_of_its_log(lab):
         shutil.copytree(cluster[3].version_2, copy, ignore=TEMPORARY)
         missing, time = create(client, "/missing")
         wait_in_log(cluster[3], missing)
-    cluster.ensemble.stop()
+    cluster.stop()
     shutil.copy(cluster[3].version_2 / "highWatermark", copy)
     for server in cluster.servers:
         shutil.rmtree(server.version_2)

@@ -34,7 +34,7 @@ def test_a_deleted_subtree_comes_back_as_of_a_second_earlier(lab, tls):
     cluster, backup = Cluster(lab, tls=tls, flags=FLAGS).start(), lab.directory / "backup"
     cluster.run("backup", backup)
     with (
-        Loads(cluster.ensemble, 1, **cluster.kazoo_options()) as loads,
+        Loads(cluster, 1, **cluster.kazoo_options()) as loads,
         superuser(cluster) as client,
     ):
         fill(client, "/apps/one/data", 10, 30_000)
