@@ -38,7 +38,7 @@ class Operator:
         self.prometheus.wait_for_scrapes(len(numbers))
 
     def restart(self, number, settings):
-        server = self.hosts.servers[number]
+        server = self.hosts[number]
         server.stop()
         with server.config_file().open("a") as config:
             config.writelines(f"\n{key}={value}\n" for key, value in settings.items())
@@ -53,8 +53,8 @@ class Operator:
         self.restart(number, settings | {"admin.enableServer": "true"})
 
     def restart_all(self, settings):
-        leader = self.hosts.leader()
-        for number in sorted(self.hosts.servers, key=lambda number: number == leader):
+        leader = self.hosts.leader_id()
+        for number in sorted((1, 2, 3), key=lambda number: number == leader):
             self.restart(number, settings)
 
     def add(self, number):
@@ -93,7 +93,7 @@ def test_planned_work_pages_nobody(lab):
         hosts.must("backup", lab.directory / "backup")
         for limit in range(200, 205):
             operator.restart_all({"maxClientCnxns": limit})
-        for number in hosts.servers:
+        for number in (1, 2, 3):
             hosts.must("leader", "transfer", number)
         operator.assert_nobody_is_paged()
 

@@ -19,7 +19,7 @@ from harness.ensembles import Loads
 KEY_PASSWORD = "pass word \"of\\ 'the # key"
 
 
-class Hosts:
+class Hosts(zk.Ensemble):
     """An ensemble whose members' lines have no client port. With a CA, it has only TLS ports, and
     quorum SASL; all of that is set by system properties."""
 
@@ -31,38 +31,22 @@ class Hosts:
         config: dict[str, Any] | None = None,
     ) -> None:
         self.lab, self.authority = lab, authority
-        self.port, self.admin_port, quorum, election = (zk.free_port() for _ in range(4))
-        numbers = range(1, len(kinds) + 1)
-        self.config: dict[str, object] = {
-            f"server.{n}": f"{ip(n)}:{quorum}:{election}" for n in numbers
-        }
-        self.config |= {"initLimit": 10, "syncLimit": 5, "failoverTimeoutMs": 5000}
-        self.config |= {"reconfigEnabled": "true", "standaloneEnabled": "false"} | (config or {})
-        (lab.directory / "password").write_text("test\n")
-        self.servers = {n: self._server(n, kind) for n, kind in zip(numbers, kinds)}
-
-    def _server(self, number: int, kind: str) -> zk.Server:
-        host, directory = ip(number), self.directory(number)
-        config: dict[str, object] = {"clientPortAddress": host}
-        config |= {"admin.enableServer": str(kind == zk.OURS).lower()}
-        config |= {"admin.serverAddress": host, "admin.serverPort": self.admin_port}
-        config |= {"4lw.commands.whitelist": None}
+        lines = {"failoverTimeoutMs": 5000, "reconfigEnabled": "true", "standaloneEnabled": "false"}
         flags = [tree.SUPER, "-Djute.maxbuffer=2000000", "-Dzookeeper.preAllocSize=64"]
-        if self.authority:
-            self.install_credentials(number)
-            config |= {"clientPort": None, "clientPortAddress": None, "sslQuorum": "true"}
-            config |= {"secureClientPort": self.port, "secureClientPortAddress": host}
-            config |= quorum_sasl.ALL | {"ssl.quorum.clientHostnameVerification": "false"}
-            flags += [*quorum_sasl.jaas_flags(directory), "-Dzookeeper.admin.forceHttps=true"]
-            for family in ("ssl", "ssl.quorum"):
-                config[f"{family}.keyStore.password"] = KEY_PASSWORD.replace("\\", "\\\\")
-                flags.append(f"-Dzookeeper.{family}.keyStore.location={directory}/key.p12")
-                flags.append(f"-Dzookeeper.{family}.trustStore.location={self.authority.pem}")
-        server = zk.Server(kind, directory, config | self.config, flags, self.port)
-        server.host, server.keeps_config = host, True
-        (server.data / "myid").write_text(f"{number}\n")
-        self.lab.servers.append(server)
-        return server
+        super().__init__(lab, kinds, lines, flags, same_ports=True, keeps_config=True)
+        self.port, self.admin_port = self[1].port, zk.free_port()
+        (lab.directory / "password").write_text("test\n")
+        for number, server in enumerate(self, 1):
+            server.config |= {
+                "admin.enableServer": str(server.kind == zk.OURS).lower(),
+                "admin.serverAddress": server.host,
+                "admin.serverPort": self.admin_port,
+                "4lw.commands.whitelist": None,
+            }
+            if authority:
+                self.install_credentials(number)
+                secure(server, authority)
+            server.config |= config or {}
 
     def directory(self, number: int) -> Path:
         directory = self.lab.directory / ip(number)
@@ -78,9 +62,8 @@ class Hosts:
         subprocess.run(["openssl", "pkcs12", "-export", *files, *password], check=True)
         quorum_sasl.jaas_flags(self.directory(number))
 
-    def start(self) -> "Hosts":
-        for server in self.servers.values():
-            server.start(wait=False)
+    def start(self) -> "Hosts":  # type: ignore[override]
+        super().start(wait=False)
         self.wait_healthy()
         return self
 
@@ -127,7 +110,8 @@ class Hosts:
         report = json.loads(self.run("member", "list", "--json", **options).stdout)
         return {member["id"]: member for member in report["members"]}
 
-    def leader(self) -> int:
+    def leader_id(self) -> int:
+        """From `member list`, because a TLS port does not answer the harness's `srvr`."""
         return self.must("member", "list")["leader"]
 
     def kill_at_each_step(self, *words: Any, **options: Any) -> int:
@@ -193,6 +177,18 @@ class Hosts:
                     os.kill(pid, signal.SIGKILL)
             for log in directory.glob("logs/*.out") if failed else ():
                 print(f"--- {log}:\n{log.read_text()[-5000:]}")
+
+
+def secure(server: zk.Server, authority: CertificateAuthority) -> None:
+    config, flags, directory = server.config, server.flags, server.directory
+    config |= {"clientPort": None, "clientPortAddress": None, "sslQuorum": "true"}
+    config |= {"secureClientPort": server.port, "secureClientPortAddress": server.host}
+    config |= quorum_sasl.ALL | {"ssl.quorum.clientHostnameVerification": "false"}
+    flags += [*quorum_sasl.jaas_flags(directory), "-Dzookeeper.admin.forceHttps=true"]
+    for family in ("ssl", "ssl.quorum"):
+        config[f"{family}.keyStore.password"] = KEY_PASSWORD.replace("\\", "\\\\")
+        flags.append(f"-Dzookeeper.{family}.keyStore.location={directory}/key.p12")
+        flags.append(f"-Dzookeeper.{family}.trustStore.location={authority.pem}")
 
 
 def ip(number: int) -> str:

@@ -27,7 +27,7 @@ VOTERS = (1, 2, 3)
 ROUNDS = 8
 
 
-class Ensemble(Hosts):
+class Voters(Hosts):
     """Its commands name all voters, in the order of `client_ports`."""
 
     def __init__(self, lab):
@@ -47,7 +47,7 @@ class Ensemble(Hosts):
 
     def wait_for_leader(self):
         def leader():
-            modes = [self.servers[n].mode() for n in VOTERS]
+            modes = [self[n].mode() for n in VOTERS]
             if modes == ["follower"] * 3:  # A member that has joined may lead.
                 self.run("leader", "transfer", 1)
             return all(modes) and modes.count("leader") == 1 and modes.index("leader") + 1
@@ -60,22 +60,20 @@ class Ensemble(Hosts):
     def disrupt(self, how, leader):
         others = [n for n in VOTERS if n != leader]
         if how == "kill":
-            self.servers[leader].kill()
+            self[leader].kill()
         else:
             path = f"/commands/transfer_leadership?id={random.choice(others)}"
             headers = {"Authorization": "digest super:test"}
-            self.servers[leader].http(path, "POST", headers, port=self.admin_port)
+            self[leader].http(path, "POST", headers, port=self.admin_port)
 
     def heal(self):
-        for server in self.servers.values():
-            if not server.alive:
-                server.start(wait=False)
+        self.start_stopped()
         return self.wait_for_leader()
 
 
 @pytest.fixture
 def ensemble(request, lab):
-    ensemble = Ensemble(lab)
+    ensemble = Voters(lab)
     yield ensemble.start()
     ensemble.close(getattr(request.node, "failed", False))
 
@@ -219,8 +217,7 @@ def test_commands_in_a_loop_across_elections(ensemble, lab, how):
                 time.sleep(random.uniform(0.2, 0.5))
                 state[1].set()
                 ensemble.disrupt(how, leader)
-                others = [ensemble.servers[n] for n in VOTERS if n != leader]
-                zk.wait_for("a leader", lambda all=others: "leader" in [it.mode() for it in all])
+                zk.wait_leader_among([ensemble[n] for n in VOTERS if n != leader], 30)
             finally:
                 state[2].set()
         for it in loops:
