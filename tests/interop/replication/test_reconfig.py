@@ -15,36 +15,23 @@ CONFIG = {"reconfigEnabled": "true", "tickTime": 500}
 NODE = "/zookeeper/config"
 
 
-class Cluster:
-    """Five servers that could be an ensemble; the first `size` of them are one."""
+class Stage(zk.Ensemble):
+    """Servers that could be an ensemble, of which the first `size` are one, and a transcript."""
 
     def __init__(self, lab, kinds, size, config=None, observers=()):
-        self.names = {}
-        self.versions = {}
-        self.lines = []
-        self.ensemble = lab.ensemble(kinds, CONFIG | (config or {}), tree.FLAGS, observers)
-        self.specs = {}
-        for number, server in enumerate(self.ensemble, 1):
-            server.keeps_config = True
-            self.specs[number] = server.config[f"server.{number}"]
-            self.name(number, self.specs[number])
-        for number, server in enumerate(self.ensemble, 1):
-            strangers = set(self.specs) - set(range(1, size + 1)) - {number}
-            server.config.update({f"server.{n}": None for n in strangers})
+        config = CONFIG | (config or {})
+        super().__init__(lab, kinds, config, tree.FLAGS, observers, keeps_config=True)
+        self.names, self.versions, self.lines = {}, {}, []
+        self.specs = {n: server.config[f"server.{n}"] for n, server in enumerate(self, 1)}
         self.started = list(range(1, size + 1))
-        # The smallest majority starts first, so the highest id leads.
-        for number in reversed(self.started):
-            if size - number > size // 2:
-                self.ensemble[size].wait_serving()
-            self.ensemble[number].start(wait=False)
-        for number in self.started:
-            self.ensemble[number].wait_serving()
+        for number, server in enumerate(self, 1):
+            self.name(number, self.specs[number])
+            strangers = set(self.specs) - {*self.started, number}
+            server.config.update({f"server.{n}": None for n in strangers})
+        self.start_led_by_last(size)
         # The leader's client: whoever else's may be let go before the answer, of Java's servers.
         self.admin = self.client(*reversed(self.started))
         self.admin.add_auth("digest", "super:test")
-
-    def __getitem__(self, number):
-        return self.ensemble[number]
 
     def name(self, number, spec):
         """What stands for the ports of a server's line in the transcript."""
@@ -61,14 +48,14 @@ class Cluster:
         return spec
 
     def client(self, *numbers):
-        addresses = ",".join(self.ensemble[n].address for n in numbers)
+        addresses = ",".join(self[n].address for n in numbers)
         client = KazooClient(addresses, timeout=20, randomize_hosts=False)
         client.start(30)
         return client
 
     def add(self, number):
         """Starts a joiner; it follows, without a vote."""
-        self.ensemble[number].start()
+        self[number].start()
         self.started.append(number)
 
     def neutral(self, text):
@@ -126,15 +113,6 @@ class Cluster:
     def mode(self, number, expected):
         zk.wait_for(f"{number} to be {expected}", lambda: self[number].mode() == expected)
         self.say(f"mode of {number}", expected)
-
-    def leader(self):
-        """The id of the leader that serves."""
-
-        def find():
-            modes = {n: self[n].mode() for n in self.started if self[n].alive}
-            return next((n for n, mode in modes.items() if mode == "leader"), None)
-
-        return zk.wait_for("a leader", find)
 
     def write(self, path):
         """Made through the admin's connection, whoever serves it now; seen on every server."""
@@ -220,22 +198,22 @@ def grows_and_shrinks(cluster):
 
 def leader_goes(cluster):
     """The leader is removed, comes back, is made an observer, and gets other ports."""
-    first = cluster.leader()
+    first = cluster.leader_id()
     cluster.say("leader", str(first))
     cluster.replace_leader(leaving=str(first))
     cluster.mode(first, "follower")
     cluster.write("/without")
-    second = cluster.leader()
+    second = cluster.leader_id()
     assert second != first
     cluster.reconfig(joining=members(cluster, first))
     cluster.write("/with")
     cluster.show(1, 2, 3)
-    second = cluster.leader()
+    second = cluster.leader_id()
     role = f"server.{second}=" + cluster.specs[second].replace("participant", "observer")
     cluster.replace_leader(joining=role)
     cluster.mode(second, "observer")
     cluster.write("/observed")
-    third = cluster.leader()
+    third = cluster.leader_id()
     assert third != second
     cluster.lines = [line for line in cluster.lines if str(second) not in line]
 
@@ -269,7 +247,7 @@ def errors(cluster):
 
 def ports_change(cluster):
     """A follower's client port, then its other ports, change while it runs; then the leader's."""
-    leader = cluster.leader()
+    leader = cluster.leader_id()
     follower = next(n for n in (1, 2, 3) if n != leader)
     stays = cluster.client(follower)
     old = cluster[follower].port
@@ -289,7 +267,7 @@ def ports_change(cluster):
     cluster.replace_leader(joining=f"server.{leader}={cluster.fresh(leader)}")
     cluster[leader].port = client_port(cluster, leader)
     zk.wait_for("the old leader to serve", lambda: cluster[leader].mode() is not None)
-    cluster.admin.set_hosts(cluster.ensemble.addresses)
+    cluster.admin.set_hosts(cluster.addresses)
     cluster.write("/leader-moved")
     cluster.show(1, 2, 3)
     restart(cluster)
@@ -311,12 +289,8 @@ def connects(port):
 
 def restart(cluster):
     """All of them, with the files they have written."""
-    for number in cluster.started:
-        cluster[number].stop()
-    for number in cluster.started:
-        cluster[number].start(wait=False)
-    for number in cluster.started:
-        cluster[number].wait_serving()
+    cluster.stop()
+    zk.start(*(cluster[number] for number in cluster.started), deadline=40)
 
 
 def one_becomes_three(cluster):
@@ -384,7 +358,7 @@ SCENARIOS = {
 
 def play(lab, scenario, kinds):
     total, size, config = SCENARIOS[scenario]
-    cluster = Cluster(lab, kinds[:total], size, config)
+    cluster = Stage(lab, kinds[:total], size, config)
     scenario(cluster)
     return cluster.end()
 
@@ -413,7 +387,7 @@ def test_oracle(lab, quorum_kind):
     def program(kind):
         oracle = lab.directory / f"oracle-{kind}"
         oracle.write_text("0")
-        cluster = Cluster(lab, [kind] * 2, 2, {"oraclePath": oracle})
+        cluster = Stage(lab, [kind] * 2, 2, {"oraclePath": oracle})
         cluster.write("/both")
         cluster[1].stop()
         zk.wait_for("2 to give up", lambda: cluster[2].mode() is None)
@@ -435,7 +409,7 @@ def test_oracle(lab, quorum_kind):
 
 def leave(cluster, number):
     """By a reconfiguration. Who leaves follows, without a vote, whoever leads then."""
-    if cluster.leader() == number:
+    if cluster.leader_id() == number:
         cluster.replace_leader(leaving=str(number))
     else:
         cluster.reconfig(leaving=str(number))
@@ -449,8 +423,8 @@ def test_removed_server_restarts(lab, quorum_kind, size, leaver):
     Java. Those that stay need it no more, even if only one is left."""
 
     def program(kind):
-        cluster = Cluster(lab, [kind] * size, size, {"standaloneEnabled": "false"})
-        assert cluster.leader() == size
+        cluster = Stage(lab, [kind] * size, size, {"standaloneEnabled": "false"})
+        assert cluster.leader_id() == size
         cluster.write("/before")
         leave(cluster, leaver)
         cluster.write("/left")
@@ -486,7 +460,7 @@ def test_nobody_is_left_whom_it_knew(lab, quorum_kind, role):
     servers do not, once they have a leader.)"""
     if quorum_kind != zk.OURS:
         pytest.skip("Java waits for somebody who asks")
-    cluster = Cluster(lab, [quorum_kind] * 5, 3, observers=(1,) if role == "observer" else ())
+    cluster = Stage(lab, [quorum_kind] * 5, 3, observers=(1,) if role == "observer" else ())
     all_are_replaced(cluster)
     cluster[1].start()
     cluster.mode(1, role)
@@ -506,9 +480,9 @@ def test_nobody_is_left_whom_an_observer_knew_and_the_others_look(lab, quorum_ki
     """Their links with it are older than the leader of whom they tell it."""
     if quorum_kind != zk.OURS:
         pytest.skip("Java waits for somebody who asks")
-    cluster = Cluster(lab, [quorum_kind] * 5, 3, observers=(1,))
+    cluster = Stage(lab, [quorum_kind] * 5, 3, observers=(1,))
     all_are_replaced(cluster)
-    cluster.ensemble.kill()
+    cluster.kill()
     for number in (1, 5):
         cluster[number].start(wait=False)
     zk.wait_for("5 to find it", lambda: linked(cluster, 1) == 1)
@@ -524,9 +498,9 @@ def test_nobody_is_left_whom_an_observer_knew_and_the_others_look(lab, quorum_ki
 def test_who_replaces_the_leader_is_answered(lab, quorum_kind):
     """Whoever is asked. (Of Java's it is the leader that answers; a follower mostly lets go of its
     clients first.)"""
-    cluster = Cluster(lab, [quorum_kind] * 3, 3)
+    cluster = Stage(lab, [quorum_kind] * 3, 3)
     for number in (1, 2, 3):
-        leader = cluster.leader()
+        leader = cluster.leader_id()
         client = cluster.client(leader if quorum_kind == zk.JAVA else number)
         client.add_auth("digest", "super:test")
         answer, _ = client.reconfig(None, str(leader), None)
@@ -542,7 +516,7 @@ def test_only_leader_moves(lab, quorum_kind):
     """The one server that may lead gets another address for those who learn from it."""
     if quorum_kind == zk.JAVA:
         pytest.skip("nobody leads any more: NoSuchElementException in getDesignatedLeader")
-    cluster = Cluster(lab, [quorum_kind] * 2, 1, {"standaloneEnabled": "false"})
+    cluster = Stage(lab, [quorum_kind] * 2, 1, {"standaloneEnabled": "false"})
     cluster.add(2)
     cluster.write("/before")
     before = cluster.specs[1].split(":")[1]
@@ -558,13 +532,13 @@ def test_only_leader_moves(lab, quorum_kind):
 def test_leader_gets_another_hostname(lab, quorum_kind):
     """The name resolves to the same address. Java's leader continues; IronKeeper's hands over,
     because the name may resolve differently later."""
-    cluster = Cluster(lab, [quorum_kind] * 3, 3)
-    old = cluster.leader()
+    cluster = Stage(lab, [quorum_kind] * 3, 3)
+    old = cluster.leader_id()
     spec = cluster.specs[old].replace("127.0.0.1", "localhost", 1)
     cluster.replace_leader(joining=f"server.{old}={spec}")
     if quorum_kind == zk.OURS:
         cluster.mode(old, "follower")
-    cluster.ensemble.wait_serving()
+    cluster.wait_serving()
     assert f"server.{old}=localhost:" in cluster.config().decode()
     cluster.write("/renamed")
     cluster.show(1, 2, 3)
@@ -592,7 +566,7 @@ def in_force(server):
 
 def test_learner_joins_while_a_configuration_is_proposed(lab, quorum_kind):
     """To the learner it is proposed, too. (Java's puts it in force.)"""
-    cluster = Cluster(lab, [quorum_kind] * 5, 3, SLOW_DETECTION | {"syncLimit": 600})
+    cluster = Stage(lab, [quorum_kind] * 5, 3, SLOW_DETECTION | {"syncLimit": 600})
     for number in (4, 5):
         cluster.add(number)
     cluster.write("/before")
@@ -618,7 +592,7 @@ def behind_a_joiner(lab, kind):
     """Server 1, the only voter, has proposed that 2 becomes one, and has lost what 2 has logged;
     it is down."""
     config = SLOW_DETECTION | {"standaloneEnabled": "false", "syncLimit": 600}
-    cluster = Cluster(lab, [kind] * 2, 1, config)
+    cluster = Stage(lab, [kind] * 2, 1, config)
     cluster.add(2)
     cluster.write("/before")
     cluster[1].stop()
@@ -664,13 +638,13 @@ def test_only_voter_is_behind_a_joiner(lab, quorum_kind, again):
 
 def test_configuration_that_was_given_up(lab, quorum_kind):
     """Who has seen it follows who leads without it. (Java's waits for another election.)"""
-    cluster = Cluster(lab, [quorum_kind] * 5, 3, SLOW_DETECTION)
+    cluster = Stage(lab, [quorum_kind] * 5, 3, SLOW_DETECTION)
     for number in (4, 5):
         cluster.add(number)
     cluster.write("/before")
     client = propose(cluster, 3, (1, 2, 4, 5), joining=members(cluster, 4, 5))
     stop(client)
-    cluster.ensemble.kill()
+    cluster.kill()
     for number in (1, 2):
         cluster[number].start(wait=False)
     cluster.write("/given-up")
@@ -718,7 +692,7 @@ WRONG_FILES = {
 def typed(cluster):
     """What somebody types who looks, may not, gets the right, errs, and changes the membership."""
     one, two, three, four = (f"server.{n}={cluster.specs[n]}" for n in range(1, 5))
-    directory = cluster.ensemble[1].directory
+    directory = cluster[1].directory
     file = directory / "members"
     file.write_text(f"# three of them\n{one}\n\n{two}\n{three}\n")
     for name, text in WRONG_FILES.items():
@@ -765,7 +739,7 @@ def by_shell(cluster, shell):
     say_run(cluster, shell, "-waitforconnection", typed=f"{lines}\nquit\n")
     # One command each, as from a script; everybody may by now.
     version = cluster.config().decode().rsplit("version=")[1]
-    file = str(cluster.ensemble[1].directory / "members")
+    file = str(cluster[1].directory / "members")
     for words in (
         ["reconfig", "-remove", "4", "-v", version],
         ["reconfig", "-add", f"server.4={cluster.specs[4]}", "-v", version],
@@ -781,7 +755,7 @@ def by_shell(cluster, shell):
 
 def say_run(cluster, shell, *words, **typed):
     """A run of a shell, connected to a follower, for the transcript."""
-    server = cluster.ensemble[1]
+    server = cluster[1]
     ran = shells.run(shell, server.address, *words, **typed)
     out, seen = shells.events(shells.plain(shells.without_prompts(ran.stdout), "no address"))
     errors = shells.plain(ran.stderr, "no address").splitlines()
@@ -801,7 +775,7 @@ def client_addresses(match):
 @pytest.fixture(scope="module")
 def javas_shell_on_java():
     with zk.Lab() as lab:
-        cluster = Cluster(lab, [zk.JAVA] * 4, 3)
+        cluster = Stage(lab, [zk.JAVA] * 4, 3)
         by_shell(cluster, shells.java_shell())
         yield cluster.end()
 
@@ -809,7 +783,7 @@ def javas_shell_on_java():
 @pytest.mark.parametrize("shell", (shells.java_shell, shells.our_shell), ids=("javas", "ours"))
 def test_by_shell(lab, quorum_kind, shell, javas_shell_on_java):
     # The transcript has a zxid, which an election would change.
-    cluster = Cluster(lab, [quorum_kind] * 4, 3, SLOW_DETECTION | {"syncLimit": 60})
+    cluster = Stage(lab, [quorum_kind] * 4, 3, SLOW_DETECTION | {"syncLimit": 60})
     by_shell(cluster, shell())
     assert javas_shell_on_java == cluster.end()
 
@@ -818,7 +792,7 @@ def test_zookeeper_admin(lab, quorum_kind):
     """Apache's class for programs that change the membership."""
 
     def program(kind):
-        cluster = Cluster(lab, [kind] * 4, 3)
+        cluster = Stage(lab, [kind] * 4, 3)
         cluster.add(4)
         addresses = ",".join(cluster[n].address for n in (1, 2, 3))
         lines = [f"server.{n}={cluster.specs[n]}" for n in range(1, 5)]

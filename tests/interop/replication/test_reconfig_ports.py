@@ -17,12 +17,12 @@ class Member:
         self.authority = authority
         common = {"reconfigEnabled": "true", "tickTime": 500}
         common |= client_tls.settings(self.authority) if has_keystore else {}
-        self.ensemble = lab.ensemble([zk.OURS] * 2, common, [*tree.FLAGS, *flags])
+        self.ensemble = lab.ensemble(
+            [zk.OURS] * 2, common, [*tree.FLAGS, *flags], keeps_config=True
+        )
         self.server = self.ensemble[1]
         self.server.config |= config or {}
         self.peer_addresses = self.server.config["server.1"].split(";")[0]
-        for server in self.ensemble:
-            server.keeps_config = True
         self.ensemble.start_led_by_last()
 
     def list_ports(self, plaintext, tls):
