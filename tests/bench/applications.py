@@ -7,12 +7,13 @@ import random
 import sys
 import time
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 
 import cpus
 import wire
 from plan import Plan
 from raw_client import (
+    SESSION_MS,
     Client,
     Request,
     call_each,
@@ -26,10 +27,23 @@ from raw_client import (
 from results import Rounds, Tables, comparison
 from servers import Server, running
 
-CPUS = 8
 CHILDREN = 10_000
 EPHEMERAL, SEQUENTIAL = 1, 2
 ROOTS = itertools.count()
+AUDITED = "the same setData with the audit log"
+AUDIT_LOG = "zookeeper_audit.log"
+# With the pattern of Apache's logback.xml.
+JAVA_AUDIT_LOGGING = """\
+rootLogger.level = WARN
+appender.audit.type = File
+appender.audit.name = audit
+appender.audit.fileName = {file}
+appender.audit.layout.type = PatternLayout
+appender.audit.layout.pattern = %d{{ISO8601}} %p %c{{2}}: %m%n
+logger.audit.name = org.apache.zookeeper.audit
+logger.audit.level = INFO
+logger.audit.appenderRef.audit.ref = audit
+"""
 
 # Works below a root with these clients. Each step yields the number of requests that it counts.
 Load = Callable[[Server, str, list[Client]], Iterator[int]]
@@ -125,6 +139,13 @@ def inserts(_: Server, root: str, clients: list[Client]) -> Iterator[int]:
         yield len(clients)
 
 
+def probes(server: Server, _: str, __: list[Client]) -> Iterator[int]:
+    """The clients are idle."""
+    while any(line.startswith("Mode: ") for line in server.word("srvr", 10)):
+        yield 1
+    raise RuntimeError("a probe has failed")
+
+
 # With the number of clients.
 LOADS: dict[str, tuple[Load, int]] = {
     "50 watchers list 10,000 children again": (listing, 51),
@@ -133,18 +154,20 @@ LOADS: dict[str, tuple[Load, int]] = {
     "2,000 watchers read 100 bytes again": (partial(value, 100), 2_001),
     "connect, create an ephemeral znode, close": (short_sessions, 1),
     "setData of 20 to 400 bytes on paths of six levels": (deep_paths, 50),
+    AUDITED: (deep_paths, 50),
     "each write fires a watch": (watched_writes, 100),
     "multis like ClickHouse's inserts": (inserts, 16),
+    "srvr beside 3,000 connections": (probes, 3_000),
 }
 
 
 def cost(server: Server, steps: Iterator[int], seconds: float) -> float:
     """In µs of CPU per request."""
-    before, end = cpus.nanoseconds_by_thread(server), time.monotonic() + seconds
+    before, end = cpus.nanoseconds(server), time.monotonic() + seconds
     requests = next(steps)
     while time.monotonic() < end:
         requests += next(steps)
-    return (cpus.nanoseconds_by_thread(server) - before).total() / requests / 1000
+    return (cpus.nanoseconds(server) - before) / requests / 1000
 
 
 def warm_up(server: Server, steps: Iterator[int], window: float) -> None:
@@ -164,7 +187,6 @@ def measure_load(plan: Plan, rounds: Rounds, servers: dict[str, Server], name: s
     load, count = LOADS[name]
     steps = {}
     with contextlib.ExitStack() as stack:
-        # Java comes first, since the sessions of another server could expire during its warm-up.
         for kind, server in servers.items():
             clients = [Client(server).connected() for _ in range(count)]
             stack.callback(close_sessions, clients)
@@ -176,15 +198,38 @@ def measure_load(plan: Plan, rounds: Rounds, servers: dict[str, Server], name: s
         rounds.each({kind: kind for kind in servers}, account)
 
 
+def new_server(plan: Plan, kind: str, is_audited: bool) -> Server:
+    (server,) = plan.new_servers(kind, 1)
+    # The clients send no pings.
+    server.configure([f"maxSessionTimeout={SESSION_MS}"])
+    java_options = []
+    if is_audited:
+        server.configure(["audit.enable=true", f"log.dir={server.directory}"])
+        logging = server.directory / "audit.properties"
+        logging.write_text(JAVA_AUDIT_LOGGING.format(file=server.directory / AUDIT_LOG))
+        java_options.append(f"-Dlog4j2.configurationFile={logging}")
+    cpus.simulate(server, *java_options)
+    return server
+
+
+def has_audited(server: Server) -> bool:
+    files = server.directory.glob(f"{AUDIT_LOG}*")
+    return any(b"operation=setData" in file.read_bytes() for file in files)
+
+
 def measure(plan: Plan) -> Rounds:
-    rounds, names, servers = plan.new_rounds(5), plan.select(LOADS), {}
+    rounds, names = plan.new_rounds(5), plan.select(LOADS)
     with contextlib.ExitStack() as stack:
-        for kind in plan.kinds:
-            (servers[kind],) = plan.new_servers(kind, 1)
-            cpus.simulate(CPUS, servers[kind])
-            stack.enter_context(running([servers[kind]]))
+
+        @cache
+        def started(kind: str, is_audited: bool) -> Server:
+            return stack.enter_context(running([new_server(plan, kind, is_audited)]))[0]
+
         for name in names:
+            servers = {kind: started(kind, name == AUDITED) for kind in plan.kinds}
             measure_load(plan, rounds, servers, name)
+            if name == AUDITED and not all(map(has_audited, servers.values())):
+                raise RuntimeError("a server has audited no write")
     return rounds
 
 

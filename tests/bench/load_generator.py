@@ -18,19 +18,23 @@ def start_bench(mode: str, servers: list[Server], *options: object) -> subproces
     return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
 
+def figures_of(process: subprocess.Popen[str]) -> dict[str, Any]:
+    """Waits for the figures of a run. Failed requests count towards them, so they are an error."""
+    out, _ = process.communicate()
+    if process.returncode != 0:
+        raise RuntimeError(f"{process.args!r} exited with {process.returncode}")
+    figures: dict[str, Any] = json.loads(out)
+    if figures.get("errors"):
+        raise RuntimeError(f"{process.args!r}: {figures['errors']:.0f} requests have failed")
+    return figures
+
+
 def bench(mode: str, servers: list[Server], *options: object) -> dict[str, Any]:
-    """Returns the figures of one run. Failed requests count towards them, so they are an error."""
     with start_bench(mode, servers, *options) as process:
         try:
-            out, _ = process.communicate()
+            return figures_of(process)
         finally:
             process.kill()
-    if process.returncode != 0:
-        raise RuntimeError(f"bench {mode} {options} exited with {process.returncode}")
-    figures = json.loads(out)
-    if figures.get("errors"):
-        raise RuntimeError(f"bench {mode} {options}: {figures['errors']:.0f} requests have failed")
-    return figures
 
 
 def warm_up(plan: Plan, servers: list[Server], load: Load, window: float, flat: int = 3) -> None:

@@ -27,11 +27,15 @@ def steal_percent(since: Ticks) -> float:
     return 100 * (now.stolen - since.stolen) / max(1, now.total - since.total)
 
 
+def busy_percent_since(before: Ticks) -> float:
+    now = ticks()
+    return 100 - 100 * (now.idle - before.idle) / (now.total - before.total)
+
+
 def busy_percent(seconds: float) -> float:
     before = ticks()
     time.sleep(seconds)
-    now = ticks()
-    return 100 - 100 * (now.idle - before.idle) / (now.total - before.total)
+    return busy_percent_since(before)
 
 
 def memory_gb(field: str) -> float:

@@ -10,7 +10,8 @@ from servers import Server
 # The operation and the body.
 Request = tuple[int, bytes]
 
-SESSION_MS = 40_000
+# The server lowers it to its maxSessionTimeout.
+SESSION_MS = 600_000
 # The length, the xid, the zxid and the error code.
 REPLY_HEADER = struct.Struct(">iiqi")
 # Holds the longest reply: a listing of 200,000 children.

@@ -71,6 +71,12 @@ class Server:
                     *lines]  # fmt: skip
         self.config.write_text("\n".join(settings) + "\n")
 
+    def configure(self, settings: list[str]) -> None:
+        """A setting replaces an earlier one of the same name."""
+        lines = [*self.config.read_text().splitlines(), *settings]
+        by_name = {line.partition("=")[0]: line for line in lines}
+        self.config.write_text("\n".join(by_name.values()) + "\n")
+
     def make_directory(self, myid=None):
         self.data = self.directory / "data"
         self.data.mkdir(parents=True, exist_ok=True)
@@ -138,8 +144,7 @@ class Server:
                     f"secureClientPort={port}", "secureClientPortAddress=127.0.0.1",
                     f"ssl.keyStore.location={own}", "ssl.keyStore.type=PEM",
                     f"ssl.trustStore.location={authority.pem}", "ssl.trustStore.type=PEM"]  # fmt: skip
-        with self.config.open("a") as config:
-            config.write("\n".join(settings) + "\n")
+        self.configure(settings)
         self.loaded_port, self.speech = port, ["--tls", f"{client},{authority.pem}"]
         return self
 
