@@ -8,16 +8,7 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import (
-    CONFIG,
-    SHORT_LIVED,
-    Loads,
-    assert_one_tree,
-    begin,
-    put,
-    synced,
-    wait_leader_among,
-)  # fmt: skip
+from harness.ensembles import CONFIG, SHORT_LIVED, Loads, assert_one_tree, begin, put, synced
 from wire import create, flag, string
 
 
@@ -136,7 +127,7 @@ def test_observer(lab, quorum_kind, voters, observer):
     kept = tree.client(watching, tree.WHOLE_TEST)
     tree.must(kept, wire.CREATE, create("/kept", b"", flags=1))
     leader.kill()
-    wait_leader_among([server for server in ensemble if server is not leader])
+    zk.wait_leader_among([server for server in ensemble if server is not leader])
     watching.wait_serving()
     again = wire.Connection(watching.address, "again", [])
     again.socket.settimeout(20)
