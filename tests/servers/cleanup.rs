@@ -3,19 +3,19 @@
 //! any number of restarts.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ironkeeper::client::{Client, Create};
 
-use crate::process::free_port;
+use crate::harness::Members;
+use crate::process::Server;
 
 /// A widely published cron job.
 const KEEP_NEWEST_THREE: &str =
     "for kind in log snapshot; do ls -t $kind.* | tail -n +4 | xargs -r rm; done";
+const SETTINGS: &str = "clientPortAddress=127.0.0.1\n";
 
 fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -28,63 +28,17 @@ fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A server process that can be restarted on the same data directory.
-struct Server {
-    dir: PathBuf,
-    port: u16,
-    process: Option<Child>,
-}
-
 impl Server {
-    fn new(dir: PathBuf, id: usize, config: &str) -> Self {
-        let port = free_port();
-        let data = dir.join("data");
-        fs::create_dir_all(&data).unwrap();
-        fs::write(data.join("myid"), id.to_string()).unwrap();
-        let common = format!(
-            "clientPort={port}\nclientPortAddress=127.0.0.1\ndataDir={}\ntickTime=2000\n\
-             initLimit=10\nsyncLimit=5\nadmin.enableServer=false\n",
-            data.display()
-        );
-        fs::write(dir.join("zoo.cfg"), common + config).unwrap();
-        Self { dir, port, process: None }
-    }
-
-    fn version_2(&self) -> PathBuf {
-        self.dir.join("data/version-2")
-    }
-
-    fn start(&mut self) {
-        let log = fs::File::options().create(true).append(true).open(self.dir.join("log")).unwrap();
-        // The kernel kills the server if the test dies.
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--pdeathsig", "KILL", "--", env!("CARGO_BIN_EXE_ironkeeper"), "server"])
-            .arg(self.dir.join("zoo.cfg"))
-            .stdout(log.try_clone().unwrap())
-            .stderr(log);
-        self.process = Some(command.spawn().unwrap());
-    }
-
-    fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
-    }
-
     /// The last zxid, or `None` if the server is not serving requests.
     fn zxid(&self) -> Option<i64> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).ok()?;
-        let mut reply = String::new();
-        stream.write_all(b"srvr").and_then(|()| stream.read_to_string(&mut reply)).ok()?;
+        let reply = self.ask(b"srvr")?;
         let zxid = reply.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
         i64::from_str_radix(zxid, 16).ok()
     }
 
     fn wait_until_serving(&mut self) -> i64 {
         wait_for("the server to serve requests", || {
-            let exited = self.process.as_mut().is_some_and(|p| p.try_wait().unwrap().is_some());
+            let exited = self.process.try_wait().unwrap().is_some();
             let log = || fs::read_to_string(self.dir.join("log")).unwrap();
             assert!(!exited, "the server exited:\n{}", log());
             self.zxid()
@@ -139,97 +93,79 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
+/// A standalone server, or three voters and an observer. Waits until they serve.
+fn start(name: &str, count: usize, settings: &str) -> Vec<Server> {
+    let (name, settings) = (format!("cleanup-{name}"), format!("{SETTINGS}{settings}"));
+    let mut servers = if count == 1 {
+        vec![Server::start(&name, &settings)]
+    } else {
+        let members = Members::new(&name, 3, count - 3, &settings);
+        (1..=count).map(|id| members.start(id, "", |_, _| {})).collect()
+    };
+    wait_until_serving(&mut servers);
+    servers
+}
+
+fn wait_until_serving(servers: &mut [Server]) {
+    for server in servers {
+        server.wait_until_serving();
     }
 }
 
-/// A standalone server, or an ensemble of three voters and an observer.
-struct Cluster {
-    dir: PathBuf,
-    servers: Vec<Server>,
+fn restart(servers: &mut [Server]) {
+    servers.iter_mut().for_each(Server::restart);
+    wait_until_serving(servers);
 }
 
-impl Cluster {
-    fn new(name: &str, servers: usize, config: &str) -> Self {
-        let name = format!("ironkeeper-cleanup-{name}-{servers}-{}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        let mut config = config.to_string();
-        for id in 1..=servers {
-            let role = if id == 4 { "observer" } else { "participant" };
-            if servers > 1 {
-                let (quorum, election) = (free_port(), free_port());
-                config += &format!("server.{id}=127.0.0.1:{quorum}:{election}:{role}\n");
-            }
-        }
-        let server = |id: usize| Server::new(dir.join(id.to_string()), id, &config);
-        Self { servers: (1..=servers).map(server).collect(), dir }
-    }
-
-    fn start(&mut self) {
-        self.servers.iter_mut().for_each(Server::start);
-        for server in &mut self.servers {
-            server.wait_until_serving();
-        }
-    }
-
-    /// Waits for the snapshot that each server takes after it starts.
-    fn wait_for_snapshots(&self) {
-        self.servers.iter().for_each(|server| server.wait_for_snapshot(server.zxid().unwrap()));
-    }
-
-    fn kill(&mut self) {
-        self.servers.iter_mut().for_each(Server::kill);
-    }
-
-    /// Performs eight full restarts, some without a write in between, and one rolling restart.
-    /// Calls `clean` on every server after each full stop. Returns the znodes that must exist.
-    fn restart_repeatedly(&mut self, mut clean: impl FnMut(&Server)) -> Vec<String> {
-        let mut znodes = Vec::new();
-        for round in 0..8 {
-            self.start();
-            if round % 4 != 2 {
-                znodes.push(format!("all-{round}"));
-                self.servers[round % self.servers.len()].create(&format!("/all-{round}"));
-            }
-            if round == 3 {
-                for i in 0..self.servers.len() {
-                    self.servers[i].kill();
-                    self.servers[i].start();
-                    self.servers[i].wait_until_serving();
-                    znodes.push(format!("one-{i}"));
-                    self.servers[i].create(&format!("/one-{i}"));
-                }
-            }
-            self.kill();
-            self.servers.iter().for_each(&mut clean);
-        }
-        znodes.sort();
-        znodes
-    }
-
-    fn assert_all_have(&mut self, znodes: &[String]) {
-        self.start();
-        for server in &self.servers {
-            assert_eq!(server.znodes(), znodes, "{}", server.dir.display());
-        }
-    }
+/// Waits for the snapshot that each server takes after it starts.
+fn wait_for_snapshots(servers: &[Server]) {
+    servers.iter().for_each(|server| server.wait_for_snapshot(server.zxid().unwrap()));
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.kill();
-        fs::remove_dir_all(&self.dir).unwrap();
+fn kill(servers: &mut [Server]) {
+    servers.iter_mut().for_each(Server::kill);
+}
+
+/// Performs eight full restarts, some without a write in between, and one rolling restart. Calls
+/// `clean` on every server after each full stop. Returns the znodes that must exist.
+fn restart_repeatedly(servers: &mut [Server], mut clean: impl FnMut(&Server)) -> Vec<String> {
+    let mut znodes = Vec::new();
+    for round in 0..8 {
+        if round > 0 {
+            restart(servers);
+        }
+        if round % 4 != 2 {
+            znodes.push(format!("all-{round}"));
+            servers[round % servers.len()].create(&format!("/all-{round}"));
+        }
+        if round == 3 {
+            for (i, server) in servers.iter_mut().enumerate() {
+                server.restart();
+                server.wait_until_serving();
+                znodes.push(format!("one-{i}"));
+                server.create(&format!("/one-{i}"));
+            }
+        }
+        kill(servers);
+        servers.iter().for_each(&mut clean);
+    }
+    znodes.sort();
+    znodes
+}
+
+fn assert_all_have(servers: &mut [Server], znodes: &[String]) {
+    restart(servers);
+    for server in servers {
+        assert_eq!(server.znodes(), znodes, "{}", server.dir.display());
     }
 }
 
 #[test]
 fn keeping_the_newest_three_logs_and_snapshots_loses_no_data() {
-    for servers in [1, 4] {
-        let mut cluster = Cluster::new("script", servers, "");
-        let znodes = cluster.restart_repeatedly(|server| server.shell(KEEP_NEWEST_THREE));
-        cluster.assert_all_have(&znodes);
+    for count in [1, 4] {
+        let mut servers = start("script", count, "");
+        let znodes = restart_repeatedly(&mut servers, |server| server.shell(KEEP_NEWEST_THREE));
+        assert_all_have(&mut servers, &znodes);
     }
 }
 
@@ -241,30 +177,30 @@ fn purging_removes_old_files_and_loses_no_data() {
     };
     let is_purged = |server: &Server| !server.version_2().join("snapshot.0").exists();
     let autopurge = "autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n";
-    for servers in [1, 4] {
+    for count in [1, 4] {
         for (name, config) in [("purge", ""), ("autopurge", autopurge)] {
-            let mut cluster = Cluster::new(name, servers, config);
+            let mut servers = start(name, count, config);
             let clean = |server: &Server| {
                 if config.is_empty() {
                     purge(server);
                 }
             };
-            let mut znodes = cluster.restart_repeatedly(clean);
+            let mut znodes = restart_repeatedly(&mut servers, clean);
             // Snapshots and autopurge run at low priority, so on a busy machine the kills above may
             // have preempted them. Three more snapshots and a restart always suffice.
             for round in 0..4 {
-                if cluster.servers.iter().all(is_purged) {
+                if servers.iter().all(is_purged) {
                     break;
                 }
-                cluster.start();
-                cluster.wait_for_snapshots();
+                restart(&mut servers);
+                wait_for_snapshots(&servers);
                 znodes.push(format!("retry-{round}"));
-                cluster.servers[0].create(&format!("/retry-{round}"));
-                cluster.kill();
-                cluster.servers.iter().for_each(clean);
+                servers[0].create(&format!("/retry-{round}"));
+                kill(&mut servers);
+                servers.iter().for_each(clean);
             }
-            cluster.assert_all_have(&znodes);
-            for server in &cluster.servers {
+            assert_all_have(&mut servers, &znodes);
+            for server in &servers {
                 assert!(is_purged(server), "nothing was purged in {}", server.dir.display());
             }
         }
@@ -273,32 +209,32 @@ fn purging_removes_old_files_and_loses_no_data() {
 
 #[test]
 fn the_newest_snapshot_and_log_are_a_complete_backup() {
-    for servers in [1, 4] {
-        let mut cluster = Cluster::new("backup", servers, "");
+    for count in [1, 4] {
+        let mut servers = start("backup", count, "");
         for znode in ["/before-1", "/before-2"] {
-            cluster.start();
-            cluster.servers[0].create(znode);
-            cluster.kill();
+            servers[0].create(znode);
+            kill(&mut servers);
+            restart(&mut servers);
         }
-        cluster.start();
-        cluster.wait_for_snapshots();
-        cluster.servers[0].create("/after");
+        wait_for_snapshots(&servers);
+        servers[0].create("/after");
         // Every server must have the znode before it is killed.
-        assert!(cluster.servers.iter().all(|server| server.znodes().len() == 3));
-        cluster.kill();
-        for (i, server) in cluster.servers.iter().enumerate() {
+        assert!(servers.iter().all(|server| server.znodes().len() == 3));
+        kill(&mut servers);
+        for (i, server) in servers.iter().enumerate() {
             for (kinds, znodes) in [
                 (&["snapshot"][..], &["before-1", "before-2"][..]),
                 (&["snapshot", "log"], &["after", "before-1", "before-2"]),
             ] {
-                let dir = cluster.dir.join(format!("backup-{i}-{}", kinds.len()));
-                let mut restored = Server::new(dir, 1, "");
-                fs::create_dir(restored.version_2()).unwrap();
-                for kind in kinds {
-                    let file = server.newest(kind);
-                    fs::copy(&file, restored.version_2().join(file.file_name().unwrap())).unwrap();
-                }
-                restored.start();
+                let copy = |dir: &Path, _: &mut Command| {
+                    let target = dir.join("data/version-2");
+                    fs::create_dir(&target).unwrap();
+                    for kind in kinds {
+                        let file = server.newest(kind);
+                        fs::copy(&file, target.join(file.file_name().unwrap())).unwrap();
+                    }
+                };
+                let mut restored = Server::start_with(&[], "cleanup-restored", SETTINGS, copy);
                 restored.wait_until_serving();
                 assert_eq!(restored.znodes(), znodes, "{kinds:?} of server {}", i + 1);
             }

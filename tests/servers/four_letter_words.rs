@@ -3,7 +3,8 @@
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 
-use crate::process::{DEADLINE, Server, free_port, read_all};
+use crate::harness::Members;
+use crate::process::{DEADLINE, Server, read_all};
 
 /// Telegraf's pattern for a line of `mntr`: `^zk_(\w[\w\.\-]*)\s+([\w\.\-]+)`. One line that does
 /// not match makes it drop all.
@@ -85,13 +86,8 @@ fn words_that_are_not_on_the_whitelist_are_refused() {
 
 #[test]
 fn a_member_without_a_quorum_says_that_it_does_not_serve() {
-    let (mut servers, mut ports) = (String::new(), (0..6).map(|_| free_port()));
-    for id in 1..=3 {
-        let (quorum, election) = (ports.next().unwrap(), ports.next().unwrap());
-        servers += &format!("server.{id}=127.0.0.1:{quorum}:{election}\n");
-    }
-    let config = format!("4lw.commands.whitelist=*\ninitLimit=5\nsyncLimit=2\n{servers}");
-    let server = Server::start("words-alone", &config);
+    let members = Members::new("words-alone", 3, 0, "4lw.commands.whitelist=*\n");
+    let server = members.start(1, "", |_, _| {});
     server.wait_for("ruok", |answer| answer == "imok");
     let not_serving = "This ZooKeeper instance is not currently serving requests";
     let words = ["srvr", "stat", "mntr", "conf", "cons", "crst", "dirs", "dump", "srst", "wchs"];

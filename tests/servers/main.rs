@@ -6,8 +6,9 @@
 //! `SIM_LONG=1 cargo test --test servers`                   more generated cases
 //! `SIM_OFFSET=123456 cargo test --test servers`            other seeds
 //!
-//! All tests share one process, so the name passed to `Server::start` must be unique across these
-//! modules: it names the server's temporary directory.
+//! `Server::start` starts a standalone server, and `Members` the servers of an ensemble. All tests
+//! share one process, so the name passed to either must be unique across these modules: it names
+//! the server's temporary directory.
 
 #[path = "../support/mutate.rs"]
 mod mutate;
