@@ -141,7 +141,7 @@ def inserts(_: Server, root: str, clients: list[Client]) -> Iterator[int]:
 
 def probes(server: Server, _: str, __: list[Client]) -> Iterator[int]:
     """The clients are idle."""
-    while any(line.startswith("Mode: ") for line in server.word("srvr", 10)):
+    while any(line.startswith("Mode: ") for line in server.srvr(10)):
         yield 1
     raise RuntimeError("a probe has failed")
 
@@ -201,10 +201,10 @@ def measure_load(plan: Plan, rounds: Rounds, servers: dict[str, Server], name: s
 def new_server(plan: Plan, kind: str, is_audited: bool) -> Server:
     (server,) = plan.new_servers(kind, 1)
     # The clients send no pings.
-    server.configure([f"maxSessionTimeout={SESSION_MS}"])
+    server.config["maxSessionTimeout"] = SESSION_MS
     java_options = []
     if is_audited:
-        server.configure(["audit.enable=true", f"log.dir={server.directory}"])
+        server.config |= {"audit.enable": "true", "log.dir": server.directory}
         logging = server.directory / "audit.properties"
         logging.write_text(JAVA_AUDIT_LOGGING.format(file=server.directory / AUDIT_LOG))
         java_options.append(f"-Dlog4j2.configurationFile={logging}")

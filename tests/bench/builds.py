@@ -9,7 +9,7 @@ from load_generator import bench
 from loads import LOADS
 from plan import Plan
 from results import Figures, Rounds, markdown
-from servers import Server, free_ports, running
+from servers import Server, running
 
 TURNS = 60
 KINDS = ["before", "ours"]
@@ -37,7 +37,7 @@ def measure(plan: Plan, count: int, over_tls: bool) -> Rounds:
     if over_tls:
         authority = CertificateAuthority(plan.directory)
         for (server,) in groups.values():
-            server.secured(authority, free_ports(1)[0])
+            server.secured(authority)
     with contextlib.ExitStack() as stack:
         groups = {kind: stack.enter_context(running(group)) for kind, group in groups.items()}
         if count == 1:

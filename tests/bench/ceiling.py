@@ -25,13 +25,13 @@ LOADS = {
 }
 # No timeout may expire on slow cores, and no session of an earlier round within a later one. A
 # snapshot's thread would share the quota of the thread that starts it.
-SETTINGS = [
-    "tickTime=100000",
-    "minSessionTimeout=2000000",
-    "failoverTimeoutMs=20000",
-    "snapCount=1000000000",
-    "snapSizeLimitInKb=1000000000",
-]
+SETTINGS = {
+    "tickTime": 100_000,
+    "minSessionTimeout": 2_000_000,
+    "failoverTimeoutMs": 20_000,
+    "snapCount": 1_000_000_000,
+    "snapSizeLimitInKb": 1_000_000_000,
+}
 ROLES = {"leader": -1, "follower": 0}
 # Java is warm once its JIT compiler uses less than this share of its CPU time.
 WARM_JIT_SHARE = 0.03
@@ -64,7 +64,7 @@ def warm_up(plan: Plan, servers: list[Server], loads: list[Load]) -> None:
 
 def connections(servers: list[Server]) -> int:
     """Without those of this question."""
-    lines = (line for server in servers for line in server.word("srvr", 30))
+    lines = (line for server in servers for line in server.srvr(30))
     return sum(int(line.split()[1]) - 1 for line in lines if line.startswith("Connections: "))
 
 
@@ -113,7 +113,7 @@ def measure(plan: Plan) -> Rounds:
         for kind in plan.kinds:
             servers = plan.new_servers(kind, 3)
             for server in servers:
-                server.configure(SETTINGS)
+                server.config |= SETTINGS
                 cpus.simulate(server, f"-Xms{server.heap_mb}m")
             groups[kind] = stack.enter_context(running(servers))
         if "java" in groups:

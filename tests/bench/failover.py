@@ -56,7 +56,7 @@ class Etcd(zk.Server):
                 "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--initial-cluster", cluster]  # fmt: skip
 
-    def mode(self) -> str | None:
+    def mode(self, timeout: float = 5.0) -> str | None:
         answer = self.http("/v3/maintenance/status", "POST", body="{}", port=self.port)
         status = json.loads(answer[2]) if answer else {}
         if "leader" not in status:
@@ -165,13 +165,8 @@ def new_cluster(kind: str) -> Iterator[Cluster]:
         else:
             timing = sample_timing() | (TUNED if kind == "tuned" else {})
             lab.ensemble([zk.OURS if kind == "ours" else zk.JAVA] * 3, timing, network=network)
-        for server in lab.servers:
-            server.start(wait=False)
-        for server in lab.servers:
-            server.wait_serving()
-        leader = zk.wait_for(
-            "a leader", lambda: next((s for s in lab.servers if s.mode() == "leader"), None)
-        )
+        zk.start(*lab.servers, deadline=40)
+        leader = zk.wait_leader_among(lab.servers, 30)
         cluster = Cluster(network, lab.servers, realm=None)
         cluster.assign_roles(leader)
         yield cluster

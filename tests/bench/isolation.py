@@ -19,12 +19,13 @@ from statistics import median
 from typing import Any, NamedTuple
 
 import wire
+from harness import zk
 from load_generator import bench, warm_up
 from loads import WARMUP
 from plan import Plan
 from raw_client import Client, close_sessions, create, multi, set_data
 from results import PACE, Figures, Rounds, Tables, markdown
-from servers import Server, free_ports, running
+from servers import Server, running
 
 # The pace, as a share of the slowest server's limit beside the light clients.
 SHARE_OF_LIMIT = 0.5
@@ -207,20 +208,15 @@ def guarded(figures: Figures, servers: list[Server], title: str, steps: Steps, p
 
 def measure_guards(rounds: Rounds, plan: Plan, count: int, names: list[str]) -> None:
     for kind in (kind for kind in plan.kinds if kind != "java"):
-        servers, ports = plan.new_servers(kind, count, plan.directory / f"{kind}-acls"), {}
+        servers = plan.new_servers(kind, count, plan.directory / f"{kind}-acls")
         for server in servers:
-            ports[server] = free_ports(1)[0]
-            with server.config.open("a") as config:
-                config.write(
-                    "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n"
-                    f"admin.serverPort={ports[server]}\nadmin.rateLimiterIntervalInMS=0\n"
-                )
+            server.config |= zk.with_http({"admin.rateLimiterIntervalInMS": 0})
         with running(servers) as leader_last:
             leader = leader_last[-1]
             owner = Client(leader).connected()
             create_distinct_acls(owner, 5 * children_of(plan))
             for title, command in [(GUARD_BASELINE, None), *(GUARDS[name] for name in names)]:
-                steps = admin_commands(ports[leader], owner, command)
+                steps = admin_commands(leader.config["admin.serverPort"], owner, command)
                 rounds.each({kind: leader_last[::-1]}, guarded, title, steps, plan)
 
 

@@ -4,18 +4,18 @@ data, and how long light clients wait meanwhile."""
 import contextlib
 import http.client
 import os
-import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import wire
+from harness import zk
 from harness.admin_server import SUPER, digest
 from light_clients import connect, timed
 from plan import Plan
 from results import Figures, Rounds, Tables, comparison, markdown, with_range
-from servers import Ensemble, Server, free_ports, wait_for
+from servers import Ensemble, Server, wait_for
 
 ZNODES, QUICK_ZNODES = 5_000_000, 20_000
 # The children of each parent. One multi changes one parent's.
@@ -25,28 +25,31 @@ VALUE = bytes(100)
 # In a path, it stands for the number of the parent.
 NUMBER = "######"
 PATHS = [f"/d{NUMBER}/n{n:04}" for n in range(CHILDREN)]
-SETTINGS = [
-    "admin.enableServer=true",
-    "admin.serverAddress=127.0.0.1",
-    "admin.snapshot.enabled=true",
-    "admin.rateLimiterIntervalInMS=0",
-    f"DigestAuthenticationProvider.superDigest={digest('super:test')}",
-]
+SETTINGS: dict[str, object] = {
+    "admin.snapshot.enabled": "true",
+    "admin.rateLimiterIntervalInMS": 0,
+    "DigestAuthenticationProvider.superDigest": digest("super:test"),
+}
 
 
 class LargeEnsemble(Ensemble):
     def __init__(self, name: str, directory: Path, znodes: int, before: str | None) -> None:
         kind = "java" if name == "java" else "ours"
         # Only the build under test must sync within the sample configuration's limit.
-        lines = SETTINGS if name == "ours" else [*SETTINGS, "initLimit=150"]
-        super().__init__(kind, directory / name, lines=lines)
+        config = SETTINGS if name == "ours" else SETTINGS | {"initLimit": 150}
+        super().__init__(kind, directory / name, config)
         self.parents = znodes // CHILDREN
-        self.admin_ports = dict(zip(self.servers, free_ports(3), strict=True))
-        for server, port in self.admin_ports.items():
+        for server in self.servers:
             server.heap_mb = 500 + znodes * 700 // 10**6
-            server.binary = before if name == "before" else server.binary
-            with server.config.open("a") as config:
-                config.write(f"admin.serverPort={port}\n")
+            server.program = before if name == "before" else server.program
+            server.config |= zk.with_http()
+
+    def leader(self, deadline: float = 60) -> Server:
+        return super().leader(deadline)
+
+    def leader_last(self) -> list[Server]:
+        leader = self.leader()
+        return sorted(self.servers, key=lambda server: server is leader)
 
     def epoch(self) -> int:
         return int((self.leader().data / "version-2/currentEpoch").read_text())
@@ -64,7 +67,7 @@ class LargeEnsemble(Ensemble):
         client.end()
 
     def take_snapshot(self, server: Server) -> None:
-        link = http.client.HTTPConnection("127.0.0.1", self.admin_ports[server])
+        link = http.client.HTTPConnection("127.0.0.1", server.config["admin.serverPort"])
         link.request("GET", "/commands/snapshot?streaming=false", headers=SUPER)
         if (response := link.getresponse()).status != 200:
             raise RuntimeError(f"the snapshot has failed: {response.status} {response.read()!r}")
@@ -117,8 +120,8 @@ def backup(figures: Figures, ensemble: LargeEnsemble) -> None:
         return
     password = leader.directory / "password"
     password.write_text("test\n")
-    command = [leader.binary, "backup", leader.directory / "backup", "--config", leader.config]
-    command += ["--user", "super", "--password-file", password]
+    command = [leader.program, "backup", leader.directory / "backup"]
+    command += ["--config", leader.config_file(), "--user", "super", "--password-file", password]
     with timed(figures, "backup", ensemble.servers):
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
@@ -126,7 +129,7 @@ def backup(figures: Figures, ensemble: LargeEnsemble) -> None:
 def join_and_restart(figures: Figures, ensemble: LargeEnsemble) -> None:
     """The restart loads the snapshot that the SNAP has left, from the page cache."""
     follower, *others = ensemble.leader_last()
-    follower.signal(signal.SIGKILL)
+    follower.kill()
     follower.wipe()
     os.sync()
     with timed(figures, "join by SNAP", others):
@@ -167,7 +170,7 @@ def measure(plan: Plan, znodes: int) -> Rounds:
     with contextlib.ExitStack() as stack:
         for ensemble in ensembles.values():
             stack.callback(ensemble.stop)
-            ensemble.start()
+            zk.start(*ensemble, deadline=300)
         for step in STEPS:
             # The other steps run once: they are long, or cannot be repeated.
             if step is join_and_restart:

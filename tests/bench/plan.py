@@ -45,5 +45,5 @@ class Plan:
         program, own = "java" if kind == "java" else "ours", directory or self.directory / kind
         servers = Ensemble(program, own).servers if count > 1 else [new_server(program, own)]
         for server in servers:
-            server.binary = self.before if kind == "before" else BINARY
+            server.program = self.before if kind == "before" else BINARY
         return servers

@@ -31,9 +31,11 @@ INDEPENDENT = f"{ARRIVALS_PER_SECOND:,} independent writes/s: p99, ms"
 def on_volumes(plan: Plan, kind: str, file_system: str, model: str) -> Iterator[list[Server]]:
     directory = plan.directory / file_system / kind
     with contextlib.ExitStack() as stack:
-        for number in (1, 2, 3):
-            stack.enter_context(volume.mounted(directory / f"{number}/data", file_system, model))
         servers = plan.new_servers(kind, 3, directory)
+        for server in servers:
+            myid = (server.data / "myid").read_text()
+            stack.enter_context(volume.mounted(server.data, file_system, model))
+            (server.data / "myid").write_text(myid)
         assert all(server.data.is_mount() for server in servers)
         yield stack.enter_context(running(servers))
 

@@ -12,7 +12,7 @@ from load_generator import bench, warm_up
 from loads import APPLICATION_LOADS, LOADS, WARMUP
 from plan import Plan
 from results import TITLES, Figures, Rounds, Tables, comparison, markdown, with_range
-from servers import REPO, Server, free_ports, new_server, running
+from servers import REPO, Server, new_server, running
 
 ROUNDS = 5
 
@@ -130,7 +130,7 @@ def over_tls(plan: Plan) -> Rounds:
     groups = {}
     with contextlib.ExitStack() as stack:
         for kind in plan.kinds:
-            server = new_server(kind, plan.directory).secured(authority, free_ports(1)[0])
+            server = new_server(kind, plan.directory).secured(authority)
             groups[kind] = stack.enter_context(running([server]))
         measure_loads(plan, rounds, groups)
     return rounds

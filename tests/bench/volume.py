@@ -96,8 +96,8 @@ def sync_microseconds(directory: Path) -> float:
 
 @contextlib.contextmanager
 def mounted(target: Path, file_system: str, model: str) -> Iterator[None]:
-    """Mounts a new volume on `target`, which it creates."""
-    target.mkdir(parents=True)
+    """Mounts a new volume on `target`, which it creates if necessary."""
+    target.mkdir(parents=True, exist_ok=True)
     with (
         tempfile.TemporaryDirectory(dir=target.parent.resolve()) as directory,
         backing_file(Path(directory), model) as file,

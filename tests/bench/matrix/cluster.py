@@ -71,12 +71,10 @@ class Cluster:
         self.events.append(f"{datetime.now(UTC):%H:%M:%S.%f} {event}\n")
 
     def find_leader(self) -> zk.Server | None:
-        return next((s for s in self.servers if "Mode: leader" in s.word("srvr", 0.5)), None)
+        return next((s for s in self.servers if s.mode(0.5) == "leader"), None)
 
     def wait_until_healthy(self) -> None:
-        for server in self.servers:
-            if not server.alive:
-                server.start(wait=False)
+        zk.start(*(server for server in self.servers if not server.alive), wait=False)
         zk.wait_for("all servers", lambda: all(s.mode() for s in self.servers), 120, 0.2)
         # TCP's backoff from an earlier partition would delay the next election.
         zk.wait_for("TCP to recover", lambda: not any(map(retransmits, self.servers)), 60, 0.2)

@@ -241,24 +241,28 @@ class Server:
         ]  # fmt: skip
 
     def start(self, wait=True):
-        assert not self.alive, f"server on {self.address} is already running"
         environment = dict(os.environ)
         if self.kind == OURS:
             environment["SERVER_JVMFLAGS"] = " ".join(self.flags)
+        command = [*self.in_namespaces(), *self.launcher, *self.command()]
+        self.spawn(with_death_signal(command), environment)
+        if wait:
+            self.wait_serving()
+        return self
+
+    def spawn(self, command, environment):
+        assert not self.alive, f"server on {self.address} is already running"
         with open(self.log, "ab") as log:
             log.write(f"--- {self.kind} starts\n".encode())
             log.flush()
             self.process = subprocess.Popen(
-                with_death_signal([*self.in_namespaces(), *self.launcher, *self.command()]),
+                command,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 cwd=self.directory,
                 env=environment,
             )
-        if wait:
-            self.wait_serving()
-        return self
 
     def in_namespaces(self):
         """A command that executes its arguments on this server's network, with its `covers`."""
@@ -273,16 +277,16 @@ class Server:
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
-    def wait_serving(self, deadline=40.0):
+    def wait_serving(self, deadline=40.0, every=0.02):
         def serving():
             assert self.alive, f"server ended with {self.process.poll()}:\n{self.tail()}"
             return self.mode() is not None
 
-        wait_for(f"{self.kind} on {self.address} to serve", serving, deadline)
+        wait_for(f"{self.kind} on {self.address} to serve", serving, deadline, every)
 
-    def mode(self):
+    def mode(self, timeout=5.0):
         """standalone, leader, follower, observer, read-only; None while it does not serve."""
-        for line in self.word("srvr").splitlines():
+        for line in self.word("srvr", timeout).splitlines():
             if line.startswith("Mode: "):
                 return line.removeprefix("Mode: ")
         return None
@@ -322,13 +326,13 @@ class Server:
         self.process.kill()
         self.process.wait()
 
-    def stop(self):
-        """SIGTERM and wait; a server that does not end in 20 s is killed and the test fails."""
+    def stop(self, deadline=20):
+        """SIGTERM and wait; a server that does not end in time is killed and the test fails."""
         if not self.alive:
             return
         self.process.terminate()
         try:
-            self.process.wait(20)
+            self.process.wait(deadline)
         except subprocess.TimeoutExpired:
             self.kill()
             raise AssertionError(f"{self.kind} did not end on SIGTERM:\n{self.tail()}") from None
@@ -394,6 +398,8 @@ def wait_leader_among(servers, deadline=40.0):
 class Ensemble:
     """Servers 1..N that know each other; `kinds` has one kind for each."""
 
+    server_class = Server
+
     def __init__(
         self,
         lab,
@@ -423,12 +429,12 @@ class Ensemble:
             ip = host.ip if host else f"127.0.0.{number if apart or same_ports else 1}"
             line = f"{ip}:{quorum}:{election}"
             if same_ports:
-                server = Server(kind, lab.directory / ip, {"clientPortAddress": ip}, flags, client)
+                path, own = lab.directory / ip, {"clientPortAddress": ip}
             else:
                 line += f":{'observer' if number in observers else 'participant'};{ip}:{client}"
                 # The client port is in the server line; both places would be one too many.
-                without_port = {"clientPort": None, "clientPortAddress": None}
-                server = Server(kind, directory / str(number), without_port, flags, client)
+                path, own = directory / str(number), {"clientPort": None, "clientPortAddress": None}
+            server = self.server_class(kind, path, own, flags, client)
             lines[f"server.{number}"] = line
             server.host, server.namespace = ip, host and host.namespace
             server.program, server.keeps_config = program, keeps_config
@@ -491,10 +497,10 @@ class Ensemble:
 
 
 class Lab:
-    """Makes servers in a temporary directory of its own and leaves nothing behind."""
+    """Makes servers in a directory of its own, by default a temporary one, and leaves nothing behind."""
 
-    def __init__(self):
-        self.directory = Path(tempfile.mkdtemp(prefix="ironkeeper-"))
+    def __init__(self, directory=None):
+        self.directory = directory or Path(tempfile.mkdtemp(prefix="ironkeeper-"))
         self.servers = []
 
     def server(self, kind, config=None, flags=()):
