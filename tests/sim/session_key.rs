@@ -13,8 +13,9 @@ use super::knobs::Fault;
 use super::world::{MS, SECOND, Time, World};
 
 const SEEDS: u64 = 24;
-/// The 5 s of a drain, and the time to be elected and to retry.
-const JOIN_LIMIT: Time = 8 * SECOND;
+/// The 5 s of a drain, and the time to connect and for an election.
+const REFUSAL_LIMIT: Time = 5_500 * MS;
+const JOIN_LIMIT: Time = REFUSAL_LIMIT + SECOND;
 
 /// Half of the clients only ping. The others also close their sessions, and open new ones.
 fn ensemble(seed: u64) -> World {
@@ -65,8 +66,17 @@ impl World {
     #[track_caller]
     fn join_without_key(&mut self, s: usize) {
         self.replace_program(s, true);
-        let deadline = self.now + JOIN_LIMIT;
-        assert!(self.run(deadline, |w| w.serves(s)), "server {} is kept out", s + 1);
+        self.await_join(s, self.now);
+    }
+
+    #[track_caller]
+    fn await_join(&mut self, s: usize, started: Time) {
+        if !self.run(started + REFUSAL_LIMIT, |w| w.serves(s)) {
+            // A restart ends its backoff, which would hide when the refusals have ended.
+            self.crash(s, Unsynced::Kept);
+            self.start(s);
+        }
+        assert!(self.run(started + JOIN_LIMIT, |w| w.serves(s)), "server {} is kept out", s + 1);
     }
 
     #[track_caller]
@@ -293,6 +303,57 @@ fn a_learner_whose_disk_stalls_keeps_no_server_out() {
         world.servers[stalled].disk_hangs_until = world.now + 2 * JOIN_LIMIT;
         world.join_without_key(followers[0]);
         world.move_clients();
+    }
+}
+
+#[test]
+fn an_election_does_not_restart_the_wait_of_a_server_without_the_key() {
+    for seed in seeds().take(8) {
+        let mut world = healthy(super::offset() + seed, |knobs| {
+            (knobs.observers, knobs.observer_masters) = (1, seed % 4 >= 2);
+            (knobs.local_sessions, knobs.session_timeouts) = (false, vec![30_000]);
+            (knobs.think, knobs.closes_sessions) = (100 * MS, true);
+        });
+        world.use_key();
+        let observer = world.knobs.voters;
+        world.replace_program(observer, true);
+        // Its session is never resumed, so the drain outlasts the wait.
+        let (session, started) = (world.kill_client(), world.now);
+        let delay = world.rng.range(2 * SECOND, 4_500 * MS);
+        world.wait(delay);
+        let leader = world.leader().expect("a leader");
+        world.crash(leader, Unsynced::Kept);
+        world.await_key("a leader", |w| w.leader().is_some());
+        // Otherwise the observer may wait for it as its master.
+        world.start(leader);
+        world.await_join(observer, started);
+        assert!(world.now >= started + 5 * SECOND, "seed {seed}: no wait for {session:#x}");
+        world.move_clients();
+    }
+}
+
+/// Without fast failover, the followers wait for that leader for longer than a server is refused.
+#[test]
+fn the_time_without_a_leader_does_not_count_towards_the_drain() {
+    for seed in seeds().take(4) {
+        let mut world = healthy(super::offset() + seed, |knobs| {
+            (knobs.observers, knobs.local_sessions, knobs.failover_ms) = (1, false, 0);
+            (knobs.tick_ms, knobs.init_limit, knobs.sync_limit) = (2_000, 10, 5);
+            (knobs.think, knobs.session_timeouts) = (100 * MS, vec![30_000]);
+            knobs.closes_sessions = true;
+        });
+        world.use_key();
+        let (observer, followers) = (world.knobs.voters, world.followers());
+        let leader = world.leader().expect("a leader");
+        world.replace_program(observer, true);
+        world.kill_client();
+        world
+            .await_key("the drain", |w| followers.iter().all(|s| w.has_phase(*s, Phase::Draining)));
+        world.isolate(leader);
+        world.await_key("a leader", |w| w.leader().is_some_and(|it| it != leader));
+        let elected = world.now;
+        world.await_join(observer, elected);
+        assert!(world.now >= elected + 4 * SECOND, "seed {seed}");
     }
 }
 

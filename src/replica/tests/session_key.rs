@@ -170,6 +170,21 @@ fn a_client_that_does_not_reconnect_keeps_java_out_for_five_seconds() {
 }
 
 #[test]
+fn no_client_gets_javas_password_while_a_restart_would_reject_it() {
+    let mut bench = candidate(Some(key(Phase::On, 3)), |settings| settings.quorum = None);
+    bench.step(Input::DeclineSessionKey);
+    for _ in 0..2 {
+        bench.step(Input::SessionKeyOutdated);
+        bench.log_done();
+        assert_eq!(own_key(&bench).phase, Phase::Stopping);
+        bench.advance_to(bench.host.now.mono + 10_000);
+        assert_eq!(own_key(&bench).phase, Phase::Stopping);
+    }
+    bench.log_done();
+    assert_eq!(own_key(&bench).phase, Phase::Off);
+}
+
+#[test]
 fn a_leader_whose_quorum_is_its_oracle_turns_the_key_off_for_java() {
     let stored = with_key(Some(key(Phase::On, 3)));
     let mut bench = Bench::prepared(1, &config("participant", 5), |_| {}, stored);
