@@ -159,7 +159,8 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
     }
 
     /// Why peers would or might reject the certificate in use. They may have pinned it.
-    pub fn rejection(&self) -> Option<Problem> {
+    /// `server` has the certificate of this member's election port.
+    pub fn rejection(&self, server: &Stores) -> Option<Problem> {
         let state = lock(&self.0);
         let check = state.self_check.as_ref()?;
         let (keys, truststores) = (&state.stores.keys, check.truststores().ok()?);
@@ -169,7 +170,7 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
             }
             objection => objection,
         };
-        match objection {
+        match check.compare_hosts(objection, &state.stores, server)? {
             why @ Objection::Chain(_) => Some(Problem::Rejected(state.keystore_setting(), why)),
             why => Some(Problem::Unverified(state.keystore_setting(), why)),
         }
@@ -239,6 +240,7 @@ impl<T> State<T> {
             Objection::Host(..) if self.hosts.is_empty() => return Ok(None),
             Objection::Host(..) if check.keeps_host(&new.keys, &truststores, &self.hosts) => false,
             Objection::Host(..) => true,
+            Objection::FewerHosts(..) => false,
         };
         Ok(match old {
             _ if !is_conclusive => Some(Problem::Unverified(self.keystore_setting(), why)),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -69,6 +70,8 @@ pub(super) enum Objection {
     NotPinned(Rejection),
     /// The string names the certificate. Peers may know this server by another host.
     Host(String, Usage),
+    /// The named client certificate lacks these hosts of the server certificate.
+    FewerHosts(String, Vec<String>),
 }
 
 impl fmt::Display for Objection {
@@ -101,6 +104,13 @@ impl fmt::Display for Objection {
                 "'{name}' does not match this server's host, or the address that it connects \
                  from. Unless its peers know it by another address, reissue the certificate, \
                  check DNS, or set ssl.quorum.clientHostnameVerification=false on every member"
+            ),
+            Self::FewerHosts(name, missing) => write!(
+                f,
+                "'{name}' lacks these hosts of the server certificate: {}. Unless it has the host \
+                 in the other members' lines for this server, reissue it, or set \
+                 ssl.quorum.clientHostnameVerification=false on every member",
+                missing.join(", ")
             ),
         }
     }
@@ -168,6 +178,37 @@ impl SelfCheck {
         Ok(())
     }
 
+    /// Revises an objection to the host of a separate client certificate, if this member's own line
+    /// does not show what its peers call it. The one in `server` does, since they verify it.
+    pub fn compare_hosts(
+        &self,
+        objection: Objection,
+        client: &Stores,
+        server: &Stores,
+    ) -> Option<Objection> {
+        let (Objection::Host(name, Usage::Client), Some(client), Some(server)) =
+            (&objection, leaf(client, Usage::Client), leaf(server, Usage::Server))
+        else {
+            return Some(objection);
+        };
+        if !self.names.has_wildcard() && self.names.as_server(&|host| is_for(&server, host)) {
+            return Some(objection);
+        }
+        let usable = |certificate| {
+            hosts(certificate).into_iter().filter(|host| self.names.may_include(host, false))
+        };
+        let (shared, missing): (Vec<_>, Vec<_>) =
+            usable(&server).partition(|host| is_for(&client, host));
+        if missing.is_empty() {
+            return shared.is_empty().then_some(objection);
+        }
+        // A pattern can cover one of its hosts, and any hostname can resolve to an address.
+        let may_match = !shared.is_empty()
+            || usable(&client).any(|host| is_for(&server, &host))
+            || missing.iter().all(|host| host.parse::<IpAddr>().is_ok());
+        Some(if may_match { Objection::FewerHosts(name.clone(), missing) } else { objection })
+    }
+
     /// Does not check revocation, so that a renewal never depends on another service.
     pub fn verify_chains(
         &self,
@@ -225,6 +266,10 @@ fn presented<'a>(
     trust: &TrustStore,
 ) -> &'a [CertificateDer<'a>] {
     keys.preferred(usage, trust).map_or(&[], |key| &key.cert)
+}
+
+fn leaf(stores: &Stores, usage: Usage) -> Option<Certificate<'_>> {
+    Certificate::read(presented(&stores.keys, usage, &stores.trust).first()?)
 }
 
 /// The path from the first certificate to an entry of the truststore.

@@ -64,10 +64,6 @@ impl ListedNames {
         peers.into_iter().filter_map(source).collect()
     }
 
-    fn has_wildcard(&self) -> bool {
-        self.lock().iter().any(|(id, address)| Some(*id) == self.own_id && address.is_wildcard())
-    }
-
     fn is_listed(&self, ip: IpAddr) -> bool {
         self.lock().iter().any(|(_, address)| address.host.parse() == Ok(ip))
     }
@@ -92,14 +88,12 @@ impl OwnNames for ListedNames {
         if self.lock().iter().any(|(_, address)| matches(&address.host)) {
             return true;
         }
-        // With a wildcard, only the peers' checks can verify a certificate, and they see only the
-        // election port's. For another, reverse DNS is the best guess at the host that they list.
+        // With a wildcard, the peers' checks verify the certificate of the election port.
         let sources = self.sources(is_separate);
         if sources.is_empty() {
             return self.has_own(matches, self.reverse_lookup == Some(true));
         }
-        let looks_up =
-            |ip| self.has_wildcard() || self.reverse_lookup.unwrap_or_else(|| self.is_listed(ip));
+        let looks_up = |ip| self.reverse_lookup.unwrap_or_else(|| self.is_listed(ip));
         sources.into_iter().all(|ip| has_address(matches, ip, looks_up(ip)))
     }
 
@@ -111,6 +105,10 @@ impl OwnNames for ListedNames {
         }
         // A shared name is one for clients, unless members have it with different ports.
         !is_shared || peers.any(|(_, at)| at.host.eq_ignore_ascii_case(host))
+    }
+
+    fn has_wildcard(&self) -> bool {
+        self.lock().iter().any(|(id, address)| Some(*id) == self.own_id && address.is_wildcard())
     }
 
     fn has_peers(&self) -> bool {

@@ -189,6 +189,37 @@ def test_check_fails_for_a_client_certificate_without_a_host(lab, only_ours, aut
     assert check(server).endswith("The server would start.\n")
 
 
+@pytest.mark.parametrize(
+    ("own_host", "server_names", "client_names", "code", "finding"),
+    [
+        ("0.0.0.0", "DNS:zk1.test", "DNS:zk1.test", 0, None),
+        ("0.0.0.0", "DNS:zk1.test,DNS:zk.test", "DNS:zk.test", 0, "certificate: zk1.test. "),
+        ("0.0.0.0", "DNS:*.test", "DNS:zk1.test", 0, "certificate: *.test. "),
+        ("0.0.0.0", "IP:192.0.2.1", "DNS:zk1.test", 0, "certificate: 192.0.2.1. "),
+        # The reverse DNS name of its source address, which peers do not look up.
+        ("0.0.0.0", "DNS:zk1.test", "DNS:localhost", 1, "'CN=outgoing' does not match"),
+        # A private address behind NAT.
+        ("127.0.0.4", "DNS:zk1.test", "DNS:zk.test", 1, "'CN=outgoing' does not match"),
+    ],
+)
+def test_check_compares_a_client_certificate_with_the_server_certificate(
+    lab, only_ours, own_host, server_names, client_names, code, finding
+):
+    """The server's own line does not show the host that its peers verify."""
+    authority = CertificateAuthority(lab.directory)
+    for name, names in [("incoming", server_names), ("outgoing", client_names)]:
+        authority.issue(name, key="ec", extensions=f"subjectAltName={names}")
+    outgoing = stores(authority, "outgoing")["ssl.quorum.keyStore.location"]
+    lines = stores(authority, "incoming", client__keyStore__location=outgoing)
+    server = lab.ensemble([zk.OURS] * 3, CONFIG | TLS_ONLY | lines)[1]
+    for number, host in enumerate([own_host, "127.0.0.2", "127.0.0.3"], 1):
+        key = f"server.{number}"
+        server.config[key] = server.config[key].replace(server.host, host, 1)
+    report = check(server, code)
+    assert finding in report if finding else "its own certificate" not in report
+    assert ("ssl.quorum.clientHostnameVerification=false" in report) == bool(finding)
+
+
 def test_check_verifies_the_host_of_a_certificate_that_only_peers_trust(lab, only_ours, authority):
     authority.issue("elsewhere", extensions="subjectAltName=DNS:elsewhere.example")
     pinned = {"ssl.quorum.trustStore.location": authority.issue("server")[1]}
