@@ -262,6 +262,20 @@ fn a_mistyped_name_prevents_startup_only_if_its_port_is_open() {
 }
 
 #[test]
+fn a_system_property_does_not_excuse_a_mistyped_name_in_the_file() {
+    let line = "ssl.quorum.clientHostNameVerification=true";
+    let remedy = "ssl.quorum.clientHostnameVerification=true";
+    let with = |lines: &str, value: bool| {
+        let flag = format!("-Dzookeeper.ssl.quorum.clientHostnameVerification={value}");
+        load(&format!("{QUORUM_TLS}{lines}"), &flag, &[])
+    };
+    assert_refused(with(line, false), &format!("{line}: Mistyped security"));
+    with(&format!("{line}\n{remedy}"), false).unwrap();
+    with(line, true).unwrap();
+    with("", false).unwrap();
+}
+
+#[test]
 fn the_remedy_for_a_switch_that_all_members_need_is_a_procedure_of_the_manual() {
     let members = QUORUM_TLS.strip_prefix("sslQuorum=true").unwrap();
     for (name, procedure) in [

@@ -33,8 +33,10 @@ pub(super) fn mistyped(config: &Config, file_has: impl Fn(&str) -> bool) -> Vec<
         let is_property = place != Place::File;
         let is_set = file_has(&name) || is_property && config.properties.contains_key(&property);
         for (written, value) in &settings {
-            // The right name overrules any wrong one.
-            let counts = match is_set {
+            // The right name overrules a wrong one, except that the file has precedence over the
+            // command line, which includes the properties that a migration has saved.
+            let is_in_file = file_has(written.strip_prefix(PREFIX).unwrap_or(written));
+            let counts = match file_has(&name) || is_set && !is_in_file {
                 true => is_property && *written == property,
                 false => is_slip(written.trim_start_matches(PREFIX), &name),
             };
