@@ -114,10 +114,14 @@ class Release:
         self.shell(f"kubectl create secret generic {name} --from-file={files}")
         self.node.update_secret(name)
 
-    def presented_subject(self, name, port):
+    def handshake(self, name, port, options=""):
         template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
         host = docker("inspect", "-f", template, f"{NETWORK}-{self.namespace}-{name}-sandbox")
-        output = self.shell(f"openssl s_client -connect {host.strip()}:{port} < /dev/null", False)
+        command = f"openssl s_client -connect {host.strip()}:{port} {options} < /dev/null"
+        return self.shell(command, check=False)
+
+    def presented_subject(self, name, port):
+        output = self.handshake(name, port)
         return "".join(re.findall(r"^subject=CN ?= ?(.*)", output, re.MULTILINE))
 
     @contextlib.contextmanager
@@ -249,6 +253,15 @@ def test_tls_sasl_and_metrics(release, tmp_path):
     assert "\nznode_count " in inside("wget -qO- http://localhost:9141/metrics")
     assert "refused" in inside("nc -vz 127.0.0.1 2181")
     assert "failed to authenticate" in inside("env JVMFLAGS= ironkeeper member list")
+
+
+def test_an_applications_certificate_cannot_act_as_a_server(release, tmp_path):
+    authority = release.issue_secret("quorum", tmp_path / "quorum")
+    release.shell(f"{INSTALL} --set tls.quorum.enabled=true,tls.quorum.existingSecret=quorum")
+    release.wait_voters(3)
+    key, certificate = authority.issue("app", key="ec", extensions="subjectAltName=DNS:app.test")
+    release.handshake("zk-0", 3888, f"-key {key} -cert {certificate}")
+    release.wait_log("zk-0", "Failed to verify host")
 
 
 @pytest.mark.parametrize("side, port", [("quorum", 3888), ("client", 3181)])
