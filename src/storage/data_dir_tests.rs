@@ -8,6 +8,7 @@ use super::*;
 use crate::storage::log_reader::RawTxn;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
+use crate::storage::tests::run_batch;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RealDisk, SnapshotOptions, TxnLog};
 use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
 use crate::wire::txn::CreateTxn;
@@ -119,7 +120,7 @@ fn with_own_log() -> Member {
     let (disk, layout, zxid) = (member.disk.shared(), member.layout.clone(), epoch_start(1) + 1);
     let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
     let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
-    worker.execute(vec![append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+    run_batch(&mut worker, vec![append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
     member
 }
 
@@ -141,7 +142,7 @@ fn running(force_sync: bool) -> (Member, LogWorker) {
     let (disk, layout) = (member.disk.shared(), member.layout.clone());
     let options = LogOptions { force_sync, ..log_options() };
     let mut worker = LogWorker::new(disk, layout, options, SnapshotOptions::default(), 0);
-    worker.execute(joining(&mut member, 1, 0), &mut Vec::new()).unwrap();
+    run_batch(&mut worker, joining(&mut member, 1, 0), &mut Vec::new()).unwrap();
     (member, worker)
 }
 
@@ -156,7 +157,7 @@ fn a_wrong_first_digest_of_an_epoch_is_no_gap_after_any_crash() {
                 commands.swap(1, 2);
             }
             member.disk.fail(nth, Fault::PowerCut);
-            let is_logged = worker.execute(commands, &mut Vec::new()).is_ok();
+            let is_logged = run_batch(&mut worker, commands, &mut Vec::new()).is_ok();
             member.disk.crash(Unsynced::Kept);
             for start in 1..=2 {
                 let (recovered, _, state) = member.dir().open_member(force_sync).unwrap();
@@ -175,9 +176,9 @@ fn a_wrong_first_digest_of_an_epoch_is_no_gap_after_any_crash() {
 fn the_first_write_of_an_epoch_waits_for_one_fsync() {
     let (mut member, mut worker) = running(true);
     let [accepted, current, append, flush] = joining(&mut member, 2, 0);
-    worker.execute([accepted, current], &mut Vec::new()).unwrap();
+    run_batch(&mut worker, [accepted, current], &mut Vec::new()).unwrap();
     let before = member.disk.syncs();
-    worker.execute([append, flush], &mut Vec::new()).unwrap();
+    run_batch(&mut worker, [append, flush], &mut Vec::new()).unwrap();
     assert_eq!(member.disk.syncs() - before, 1);
     member.disk.crash(Unsynced::Lost);
     let watermark = Watermark::load(&member.disk, &member.layout).unwrap();
@@ -188,7 +189,7 @@ fn the_first_write_of_an_epoch_waits_for_one_fsync() {
 fn elections_without_writes_do_not_displace_an_epoch_boundary() {
     let (member, mut worker) = running(true);
     let elections = (2..100).map(|epoch| LogCommand::SetCurrentEpoch { epoch, token: 1 });
-    worker.execute(elections, &mut Vec::new()).unwrap();
+    run_batch(&mut worker, elections, &mut Vec::new()).unwrap();
     let watermark = Watermark::load(&member.disk, &member.layout).unwrap();
     assert_eq!(watermark.has_gap(0, 0x1_0000_0001), Some(false));
 }
@@ -216,7 +217,7 @@ fn the_boundaries_of_a_history_that_java_has_replaced_are_ignored() {
     let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
     for zxid in [0x1_0000_0001, 0x1_0000_0002, 0x2_0000_0001] {
         let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
-        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+        run_batch(&mut worker, [append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
     }
     MemberState::default().save(&member.disk, &member.layout).unwrap();
     member.remove_log(1);
@@ -311,7 +312,7 @@ fn with_imported_logs(own: &[i64], digest_offset: i64) -> Member {
     let mut worker = LogWorker::new(disk, layout, log_options(), SnapshotOptions::default(), 0);
     for &zxid in own {
         let append = LogCommand::Append { zxid, txn: member.create(zxid, 0).into() };
-        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
+        run_batch(&mut worker, [append, LogCommand::Flush(1)], &mut Vec::new()).unwrap();
     }
     member.disk.crash(Unsynced::Kept);
     member.remove_log(1);

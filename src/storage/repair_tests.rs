@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::log_reader::{LogFile, RawTxn};
 use super::manifest::{Finding, Manifest};
 use super::mem_disk::{Fault, MemDisk, Unsynced};
-use super::recovery::replay;
 use super::state::last_log::LogId;
 use super::state::watermark::Watermark;
+use super::tests::{load, run_batch};
 use super::verify::Defect;
 use super::*;
 use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, Values};
@@ -39,7 +39,7 @@ impl Store {
     /// `snapshot.0`, `log.1` with zxids 1 to 4, and an open `log.5` with 5 to 8.
     fn new() -> Self {
         let mem = MemDisk::new();
-        replay(&mem, &dirs(), &RecoveryOptions::default()).unwrap();
+        load(&mem, &dirs(), &RecoveryOptions::default()).unwrap();
         let log = LogOptions { preallocate: 4096, ..LogOptions::default() };
         let mut worker = LogWorker::new(mem.shared(), dirs(), log, SnapshotOptions::default(), 0);
         let manifest = Arc::new(Manifest::scan(&mem, &dirs(), 0, 0).unwrap());
@@ -52,7 +52,7 @@ impl Store {
     }
 
     fn run(&mut self, command: LogCommand) -> Result<()> {
-        self.worker.execute([command, LogCommand::Flush(1)], &mut Vec::new())
+        run_batch(&mut self.worker, [command, LogCommand::Flush(1)], &mut Vec::new())
     }
 
     fn append(&mut self, zxids: impl IntoIterator<Item = i64>) {
@@ -82,7 +82,7 @@ impl Store {
 
     fn restart(&self, unsynced: Unsynced) -> i64 {
         self.mem.crash(unsynced);
-        let recovered = replay(&self.mem, &dirs(), &RecoveryOptions::default()).unwrap();
+        let recovered = load(&self.mem, &dirs(), &RecoveryOptions::default()).unwrap();
         assert_eq!(recovered.stats.flaw, None);
         recovered.last_zxid
     }
@@ -330,7 +330,7 @@ fn files_written_by_java_have_no_defects() {
                 &disk::read_all(&RealDisk, &from.join(&file.name)).unwrap(),
             );
         }
-        let Ok(found) = replay(&mem, &dirs(), &RecoveryOptions::default()) else {
+        let Ok(found) = load(&mem, &dirs(), &RecoveryOptions::default()) else {
             continue;
         };
         mem.poke(&path("snapshot.7f00000000"), 0, &snapshot::HEADER);
@@ -417,7 +417,7 @@ fn a_compressed_snapshot_that_begins_with_zeros_is_unfinished_and_any_other_star
     for (byte, expected) in [(0, Some(8)), (7, None)] {
         let store = Store::new();
         store.mem.poke(&path(&layout::snapshot_name(20, Compression::Gzip)), 0, &[byte; 100]);
-        let recovered = replay(&store.mem, &dirs(), &RecoveryOptions::default());
+        let recovered = load(&store.mem, &dirs(), &RecoveryOptions::default());
         assert_eq!(recovered.ok().map(|it| it.last_zxid), expected);
     }
 }
@@ -512,7 +512,9 @@ fn a_log_survives_the_deletion_of_its_directory_only_if_a_repair_can_follow() {
 
     let (log, snapshot) = Default::default();
     let mut unmonitored = LogWorker::new(store.mem.shared(), dirs(), log, snapshot, 9);
-    assert!(unmonitored.execute([append(10), LogCommand::Flush(1)], &mut Vec::new()).is_err());
+    assert!(
+        run_batch(&mut unmonitored, [append(10), LogCommand::Flush(1)], &mut Vec::new()).is_err()
+    );
 }
 
 #[test]

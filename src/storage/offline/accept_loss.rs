@@ -25,7 +25,7 @@ pub(crate) struct Salvage {
 
 impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
-    pub fn salvage(&self) -> Result<Salvage> {
+    pub(crate) fn salvage(&self) -> Result<Salvage> {
         self.discard_obsolete_state()?;
         self.accept_import()?;
         let salvage = self.salvage_as_recorded()?;
@@ -144,7 +144,7 @@ impl DataDir<'_> {
 
     /// Makes the salvaged tree the server's data, and sets damaged files aside. A crash leaves the
     /// directory marked as damaged, and the command can be repeated.
-    pub fn accept_loss(&self, is_member: bool) -> Result<()> {
+    pub(crate) fn accept_loss(&self, is_member: bool) -> Result<()> {
         let disk = self.disk;
         let layout = self.layout;
         let dir = self.layout.snap_dir();

@@ -31,7 +31,7 @@ pub(crate) struct Restore {
 
 impl DataDir<'_> {
     /// The highest epoch of the discarded history, and one beyond every epoch that it may have had.
-    pub fn epochs_of_restore(&self, restore: Restore) -> Result<(i64, i64)> {
+    pub(crate) fn epochs_of_restore(&self, restore: Restore) -> Result<(i64, i64)> {
         let dirs = [self.layout.snap_dir(), self.layout.log_dir()];
         let has_files = dirs.iter().all(|dir| self.disk.is_dir(dir));
         let known = if has_files { self.highest_epoch()? } else { 0 }.max(restore.source_epoch);
@@ -44,7 +44,7 @@ impl DataDir<'_> {
     }
 
     /// The snapshot of a restore that was interrupted after its commit point.
-    pub fn interrupted_restore(&self) -> Option<SnapshotFile> {
+    pub(crate) fn interrupted_restore(&self) -> Option<SnapshotFile> {
         let disk = self.disk;
         let dir = self.layout.snap_dir();
         let state = MemberState::load(disk, self.layout).ok()?;
@@ -58,12 +58,12 @@ impl DataDir<'_> {
     }
 
     /// The target of the last restore, if that has not finished, whatever the member did since.
-    pub fn unfinished_target(&self) -> Option<Target> {
+    pub(crate) fn unfinished_target(&self) -> Option<Target> {
         Target::load(self.disk, self.layout)
     }
 
     /// Makes `tree` the server's data, and sets the previous logs and snapshots aside.
-    pub fn restore(&self, tree: &mut DataTree, restore: Restore) -> Result<()> {
+    pub(crate) fn restore(&self, tree: &mut DataTree, restore: Restore) -> Result<()> {
         let disk = self.disk;
         let layout = self.layout;
         let dir = self.layout.snap_dir();

@@ -8,6 +8,7 @@ use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::snap_store::SnapshotFile;
+use crate::storage::tests::run_batch;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::DataTree;
 use crate::wire::{Record as _, Txn, TxnDigest, TxnHeader, TxnRecord, code};
@@ -64,7 +65,7 @@ impl Server {
         let (disk, layout, zxid) = (self.disk.shared(), self.layout.clone(), last + 1);
         let mut worker = LogWorker::new(disk, layout, self.log, self.options.snapshot, last);
         let append = LogCommand::Append { zxid, txn: txn(zxid, 0).into() };
-        worker.execute([append, LogCommand::Flush(1)], &mut Vec::new()).map(|()| zxid)
+        run_batch(&mut worker, [append, LogCommand::Flush(1)], &mut Vec::new()).map(|()| zxid)
     }
 
     /// Writes a log without recording it, as Java does.
