@@ -15,7 +15,6 @@ mod summary;
 mod switch;
 
 use std::fs::{self, File};
-use std::mem;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{self, Path};
 use std::process::ExitCode;
@@ -254,9 +253,9 @@ fn replace_again(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
     let directory = switch.directory;
     let earlier = switch.record.clone();
     // Java is expected to lack the edits, so it is not checked for them.
-    let edited = mem::take(&mut switch.record.edited);
+    switch.record.facts.forget_edits();
     let (java, status) = switch.wait_for(Program::Java)?;
-    switch.record.edited = edited;
+    switch.record.facts.clone_from(&earlier.facts);
     let result = if earlier.is_complete
         && switch.record.read_edits(directory).is_ok()
         && still_applies(&switch.record, &java)?
@@ -286,8 +285,8 @@ fn replace_again(mut switch: Switch<'_>, options: &Options<'_>) -> Result<()> {
 /// Whether the installation can replace this Java process without a new plan.
 fn still_applies(record: &Record, java: &Server) -> Result<bool> {
     let unit = record.supervisor.unit();
-    let differences = record.differences(&facts::of(&java.setup, &java.account)?);
-    let is_same_server = differences.iter().all(|name| name.starts_with("-D"));
+    let differences = record.facts.differences(&facts::of(&java.setup, &java.account)?);
+    let is_same_server = differences.iter().all(|name| name.starts_with(facts::PROPERTY));
     let is_unchanged = is_same_server
         && java.process.arguments == record.java.arguments
         && java.setup.variables.get("CLASSPATH") == record.java.variables.get("CLASSPATH");

@@ -40,12 +40,7 @@ impl Edits {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
             text => text.at(&file)?,
         };
-        let mut original = record.java.properties()?;
-        original.retain(|name, _| !record.inherited.contains(&format!("-D{name}")));
-        original.retain(|name, _| !record.unsaved.contains(name));
-        for (name, value) in &record.added {
-            original.extend(name.strip_prefix("-D").map(|name| (name.into(), value.clone())));
-        }
+        let mut original = record.facts.saved(record.java.properties()?);
         if record.java_drops_create2 {
             original.insert(CREATE2.into(), "false".into());
         }

@@ -27,7 +27,7 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
              {home}/docs/reference/migration.md#remove-java: purging them deletes the data"
         ));
     }
-    if let Some(unit) = record.supervisor.unit().filter(|_| record.is_legacy) {
+    if let Supervisor::Systemd { unit, keeps_commands: false, .. } = &record.supervisor {
         tasks.push(format!(
             "Review 'systemctl cat {unit}': its own Exec commands no longer run. If they did more \
              than control Java, roll back and migrate again, which keeps them"
@@ -46,7 +46,7 @@ pub fn print(directory: &Path, record: &Record, server: &Server) {
     }
     let mut saved = Vec::from_iter(saved::among(directory, server.setup.properties()).into_keys());
     saved.retain(|name| running::is_setting(name) && name != release::CREATE2);
-    saved.retain(|name| !record.added.contains_key(&format!("-D{name}")));
+    saved.retain(|name| !record.facts.is_added(name));
     if !saved.is_empty() {
         let file = saved::path(directory);
         let names = saved.join(", ");

@@ -144,7 +144,7 @@ impl Switch<'_> {
             err!("{error}");
         }
         // Java was running without them.
-        self.record.edited.clear();
+        self.record.facts.forget_edits();
         self.run(Program::Java).map_err(|error| Error::NotUndone(error.into()))?;
         self.forget()?;
         Err(Error::Undone(Program::Java.name()))
@@ -154,7 +154,7 @@ impl Switch<'_> {
         let was_running = self.record.is_complete && self.find(Program::IronKeeper).is_some();
         if self.record.is_complete && self.running() == Some(Program::Java) {
             // The operator has switched by hand.
-            self.record.edited.clear();
+            self.record.facts.forget_edits();
         }
         self.set_complete(false)?;
         let error = match self.run(Program::Java) {
@@ -194,14 +194,16 @@ impl Switch<'_> {
     /// Brings the drop-in of a serving unit up to date, which needs no restart. One that the
     /// operator has edited stays, and a unit never comes to depend on the forwarder.
     pub fn update_drop_in(&mut self, server: &Server) -> Result<()> {
-        let Record { supervisor, java, scripts, is_legacy, pid_file, .. } = &mut self.record;
-        let Supervisor::Systemd { unit, drop_in: recorded } = supervisor else { return Ok(()) };
+        let Record { supervisor, java, scripts, pid_file, .. } = &mut self.record;
+        let Supervisor::Systemd { unit, drop_in: recorded, keeps_commands } = supervisor else {
+            return Ok(());
+        };
         let unit = &systemd::show(unit)?;
         let directory = self.directory;
         let mut text = recorded.clone();
-        if *is_legacy && !text.contains(drop_in::RESTART) {
+        if !*keeps_commands && !text.contains(drop_in::RESTART) {
             text += &drop_in::forced_restarts(&unit.file);
-        } else if !*is_legacy && systemd::is_in(&server.process, &unit.name) {
+        } else if *keeps_commands && systemd::is_in(&server.process, &unit.name) {
             let scripts = [scripts.clone(), forwarder::find(java)?].concat();
             let is_independent = |it: &String| drop_in::replaces(it, "ExecStart");
             let listed = java.account.act(|| processes::listed(pid_file)).at(&*pid_file)?;
@@ -270,7 +272,7 @@ impl Switch<'_> {
             return Ok(());
         }
         let redundant = saved::redundant(self.directory, server)?;
-        self.record.inherited.extend(redundant.keys().map(|name| format!("-D{name}")));
+        redundant.keys().for_each(|name| self.record.facts.set_inherited(name));
         self.record.save(self.directory)?;
         saved::remove(self.directory, &redundant)
     }
@@ -302,7 +304,9 @@ impl Switch<'_> {
         match &self.record.supervisor {
             Supervisor::Other if self.running() == Some(program) => {}
             Supervisor::Other => return Err(Refusal::RestartNeeded(program.name()).into()),
-            Supervisor::Systemd { unit, drop_in } => self.switch_unit(program, unit, drop_in)?,
+            Supervisor::Systemd { unit, drop_in, .. } => {
+                self.switch_unit(program, unit, drop_in)?
+            }
             Supervisor::Script => self.switch_process(program)?,
         }
         let (server, status) = self.wait_for(program)?;
@@ -312,7 +316,7 @@ impl Switch<'_> {
         // Apart from later edits, Java's own launcher decides how Java runs.
         if program == Program::IronKeeper {
             let facts = facts::of(&server.setup, &server.account)?;
-            let differences = self.record.differences(&facts);
+            let differences = self.record.facts.differences(&facts);
             if !differences.is_empty() {
                 return Err(Error::Differs(differences));
             }
@@ -448,8 +452,9 @@ impl Switch<'_> {
     /// Needs only the command line, so it does not wait for Java to accept clients.
     fn check_edits(&self, java: &Server) -> Result<()> {
         let facts = facts::of(&java.setup, &java.account)?;
-        let mut lacking = self.record.differences(&facts);
-        lacking.retain(|name| self.record.edited.contains(name));
+        let mut lacking = self.record.facts.differences(&facts);
+        let edited = self.record.facts.edited();
+        lacking.retain(|name| edited.contains(name));
         if lacking.is_empty() { Ok(()) } else { Err(Error::JavaLacksEdits(lacking)) }
     }
 

@@ -17,6 +17,8 @@ use crate::tools::host::processes::Process;
 use crate::tools::host::running::{Server, Setup};
 
 pub const CONFIG_FILE: &str = "configuration file";
+/// Begins the name of a fact that is a system property.
+pub const PROPERTY: &str = "-D";
 /// Java reads its files somewhat after its start, and rewrites `zoo.cfg` after the dynamic file.
 const TOLERANCE: Duration = Duration::from_secs(1);
 const MAX_LINKS: usize = 8;
@@ -44,7 +46,7 @@ pub fn of(setup: &Setup, account: &Account) -> Result<Facts> {
         ("membership", members.collect()),
     ];
     let properties = setup.properties().into_iter().filter(|(name, _)| name != CREATE2);
-    let properties = properties.map(|(name, value)| (format!("-D{name}"), value));
+    let properties = properties.map(|(name, value)| (format!("{PROPERTY}{name}"), value));
     Ok(facts.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(properties).collect())
 }
 
