@@ -1,5 +1,6 @@
 //! Decodes a request into the changes that the audit log reports.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 use super::multi::read_ops;
@@ -9,9 +10,9 @@ use crate::wire::{Acl, CreateMode, DecodeError, Reader, code, perms};
 
 /// One requested change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct AuditedChange {
+pub struct AuditedChange<'a> {
     pub operation: &'static str,
-    pub path: Option<String>,
+    pub path: Option<Cow<'a, str>>,
     /// The mode of a `create`.
     pub mode: Option<CreateMode>,
     /// The new ACL of a `setAcl`.
@@ -35,20 +36,20 @@ pub fn is_audited(op: i32) -> bool {
 }
 
 /// The changes that a request asks for, one entry per operation of a multi; `None` for a check.
-pub fn changes(op: i32, body: &[u8]) -> Result<Vec<Option<AuditedChange>>, DecodeError> {
+pub fn changes(op: i32, body: &[u8]) -> Result<Vec<Option<AuditedChange<'_>>>, DecodeError> {
     let mut r = Reader::new(body);
     Ok(match op {
-        code::MULTI => read_ops(&mut r)?.iter().map(change).collect(),
+        code::MULTI => read_ops(&mut r)?.into_iter().map(change).collect(),
         code::RECONFIG => {
             r.record::<ReconfigRequest>()?;
             vec![Some(AuditedChange { operation: "reconfig", ..AuditedChange::default() })]
         }
         code::SET_ACL => {
             let (path, acl, _) = read_set_acl(&mut r)?;
-            let (path, acl) = (path.map(Into::into), Some(acl_text(&acl.list())));
+            let acl = Some(acl_text(&acl.list()));
             vec![Some(AuditedChange { operation: "setAcl", path, acl, ..AuditedChange::default() })]
         }
-        _ => vec![change(&Op::read(op, &mut r)?)],
+        _ => vec![change(Op::read(op, &mut r)?)],
     })
 }
 
@@ -59,14 +60,14 @@ pub(crate) fn is_dry_run(multi: &[u8]) -> bool {
     matches!(ops.last(), Some(check @ Op::Check { .. }) if check.path() == Some(""))
 }
 
-fn change(op: &Op<'_>) -> Option<AuditedChange> {
-    let (operation, mode) = match op {
-        Op::Create(create) => ("create", CreateMode::from_flags(create.flags)),
-        Op::Delete { .. } => ("delete", None),
-        Op::SetData { .. } => ("setData", None),
+fn change(op: Op<'_>) -> Option<AuditedChange<'_>> {
+    let (operation, path, mode) = match op {
+        Op::Create(create) => ("create", create.path, CreateMode::from_flags(create.flags)),
+        Op::Delete { path, .. } => ("delete", path, None),
+        Op::SetData { path, .. } => ("setData", path, None),
         Op::Check { .. } => return None,
     };
-    Some(AuditedChange { operation, path: op.path().map(Into::into), mode, acl: None })
+    Some(AuditedChange { operation, path, mode, acl: None })
 }
 
 /// Formats each entry as `scheme:id:cdrwa`, without separators, as Java does.

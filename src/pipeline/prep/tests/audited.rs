@@ -7,7 +7,7 @@ use crate::pipeline::origin::ReplyTo;
 use crate::pipeline::prep::asked::{AuditedChange, changes, is_audited};
 use crate::wire::CreateMode;
 
-fn change(operation: &'static str, path: &str) -> AuditedChange {
+fn change<'a>(operation: &'static str, path: &'a str) -> AuditedChange<'a> {
     AuditedChange { operation, path: Some(path.into()), ..AuditedChange::default() }
 }
 
