@@ -3,7 +3,6 @@
 //! without the lock.
 
 use std::collections::HashMap;
-use std::iter;
 use std::sync::{Arc, Mutex};
 
 use super::facts::AdminContext;
@@ -12,6 +11,7 @@ use crate::base::background;
 use crate::base::listing::Listing;
 use crate::base::memory_gauge::NoMemory;
 use crate::net::ConnInfo;
+use crate::tree::Paths;
 
 pub(crate) type SessionPath = (i64, Arc<str>);
 pub(crate) type PathSession = (Arc<str>, i64);
@@ -89,10 +89,12 @@ fn watches<T: Ord>(
     let frozen = db.freeze_for_reads(None, None);
     drop(db);
     let total = rows.len();
-    rows.retain(|row| {
-        background::step();
-        viewer.visible_prefix(&frozen.tree, path_of(row)).is_some()
-    });
+    if !(frozen.tree.has_data() && viewer.may_read_all(frozen.tree.acl_lists(), total)) {
+        rows.retain(|row| {
+            background::step();
+            viewer.visible_prefix(&frozen.tree, path_of(row)).is_some()
+        });
+    }
     drop(frozen);
     background::sort(&mut rows);
     Ok(Visible { hidden: total - rows.len(), rows })
@@ -109,6 +111,7 @@ pub(super) fn ephemerals(
     let _collecting = COLLECTING.lock();
     let db = context.db.read();
     let tree = db.tree.freeze();
+    let acls = db.tree.acl_lists().clone();
     let owners = db.tree.shared_ephemerals();
     drop(db);
     // Release the sets first, before a write has to copy one.
@@ -119,24 +122,24 @@ pub(super) fn ephemerals(
     }
     let owners = znodes.iter().filter(|(_, ids)| !ids.is_empty()).count();
     let total: usize = znodes.iter().map(|(_, ids)| ids.len()).sum();
-    for (_, ids) in &mut znodes {
-        ids.retain(|id| {
-            background::step();
-            viewer.may_see(&tree, *id)
-        });
+    if !viewer.may_read_all(&acls, total) {
+        for (_, ids) in &mut znodes {
+            ids.retain(|id| {
+                background::step();
+                viewer.may_see(&tree, *id)
+            });
+        }
     }
-    let mut bytes = 0;
+    let (mut bytes, mut paths) = (0, Paths::new(|id| tree.path_of(id)));
     for id in znodes.iter().flat_map(|(_, ids)| ids) {
         background::step();
-        let line = iter::successors(Some(*id), |id| tree.node(*id).parent());
-        bytes +=
-            EPHEMERAL_BYTES + line.map(|id| 1 + tree.node(id).name_bytes().len()).sum::<usize>();
+        bytes += EPHEMERAL_BYTES + paths.of(tree.node(*id)).len();
     }
     context.view.memory.reserve(bytes)?;
     let mut rows = Vec::new();
     for (session, ids) in znodes {
-        let paths = ids.into_iter().inspect(|_| background::step()).map(|id| tree.path_of(id));
-        rows.extend(paths.map(|path| (session, path.into())));
+        let nodes = ids.into_iter().inspect(|_| background::step()).map(|id| tree.node(id));
+        rows.extend(nodes.map(|node| (session, paths.of(node).into())));
     }
     drop(tree);
     background::sort(&mut rows);

@@ -69,6 +69,20 @@ fn a_path_is_visible_if_it_exists_and_it_and_all_ancestors_are_readable() {
     }
 }
 
+#[test]
+fn paths_need_no_check_only_if_every_acl_is_known_to_be_readable() {
+    let (open, secret) = (tree([("/app", 0, 0)]), example());
+    for (viewer, tree, rows, expected) in [
+        (anyone(), &open, 9, true),
+        (Viewer::nobody(), &open, 9, false),
+        (anyone(), &secret, 9, false),
+        (anyone(), &secret, 0, false),
+        (superuser(), &secret, 9, true),
+    ] {
+        assert_eq!(viewer.may_read_all(tree.acl_lists(), rows), expected);
+    }
+}
+
 /// One sample for each path, weight and size.
 fn reads<P: AsRef<str>>(requests: impl IntoIterator<Item = (P, u64, u64)>) -> RecentLoad {
     let sample = |(path, weight, bytes): (P, u64, u64)| Sample {

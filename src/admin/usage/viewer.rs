@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::admin::access;
 use crate::admin::facts::AdminContext;
-use crate::tree::{DataTree, FrozenTree, NodeId};
+use crate::base::background;
+use crate::tree::{AclId, AclLists, DataTree, FrozenTree, NodeId};
 use crate::wire::{Acl, Id, perms};
 
 type AclCheck<'a> = Box<dyn Fn(&[Acl]) -> bool + 'a>;
@@ -46,6 +47,15 @@ impl<'a> Viewer<'a> {
 
     pub fn may_read(&self, acl: &[Acl]) -> bool {
         (self.may_read)(acl)
+    }
+
+    /// Whether every ACL of a tree is readable, so that none of its `rows` paths needs a check. That
+    /// is examined only while it is cheaper than those checks.
+    pub(crate) fn may_read_all(&self, acls: &AclLists, rows: usize) -> bool {
+        let mut lists = acls.iter().map(|(_, acl)| acl).inspect(|_| background::step());
+        self.may_read(acls.get(AclId::OPEN))
+            && lists.by_ref().take(rows).all(|acl| self.may_read(acl))
+            && lists.next().is_none()
     }
 
     /// The part of `path` that may be shown, with "" for the root. For a znode that does not exist,
