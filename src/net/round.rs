@@ -11,7 +11,7 @@ use super::view::{ServerView, Serving};
 use crate::auth::{Counts, EnforceAuth};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::metrics::ServerMetrics;
-use crate::pipeline::read::{ReadView, is_walk};
+use crate::pipeline::read::{ReadView, ZNODE_COST, is_walk};
 use crate::pipeline::throttle::SessionKind;
 use crate::pipeline::{ConnId, IoEvent};
 use crate::wire::{Id, code};
@@ -100,6 +100,12 @@ impl Round<'_> {
         if op == code::ADD_WATCH || has_flag && body.last() != Some(&0) {
             self.work += WATCH_WORK;
         }
+    }
+
+    /// A read that costs more is long. A frozen copy must not cost more than the read that it
+    /// replaces.
+    pub(super) fn max_short_read(&self) -> usize {
+        LOCKED_WORK.max(ZNODE_COST / 4 * self.view.state.tree.freeze_cost())
     }
 
     /// Whether it is time to let go of the lock.

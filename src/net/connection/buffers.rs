@@ -7,7 +7,7 @@ use log::Level;
 use super::shared_values::SharedValues;
 use super::{Connection, Fate, OUTPUT_PAUSE, Phase};
 use crate::net::buffer_budget::Usage;
-use crate::net::round::{LOCKED_WORK, Round};
+use crate::net::round::Round;
 use crate::net::view::Serving;
 use crate::wire::{code, op};
 
@@ -128,10 +128,10 @@ impl Connection {
         !self.memory.is_scarce
     }
 
-    /// Exchanges the reservation of a complete request for that of its reply. Returns `false` if
-    /// it has to wait.
-    pub(super) fn reserve_reply(&mut self, frame: &[u8], round: &Round<'_>) -> bool {
-        let mut replies = self.expected_replies();
+    /// Exchanges the reservation of a complete request for that of its reply. Returns the size
+    /// of that, or `None` if the request has to wait.
+    pub(super) fn reserve_reply(&mut self, frame: &[u8], round: &Round<'_>) -> Option<usize> {
+        let (mut replies, mut bytes) = (self.expected_replies(), 0);
         if self.phase == Phase::Open
             && let Some((header, body)) = frame.split_at_checked(8)
         {
@@ -140,18 +140,18 @@ impl Connection {
             let must_queue = self.memory.writes_are_full && self.reserved(|r| r.granted_write) == 0;
             if must_queue && body.len() >= LARGE && op::is_write(op) {
                 self.reserved.get_or_insert_default().wanted_write = body.len();
-                return false;
+                return None;
             }
             let is_immediate = self.pending.slots.is_empty() && round.serving != Serving::No;
-            let bytes = match op {
+            bytes = match op {
                 // Saves a lookup: the reply is counted as output in a moment.
                 code::GET_DATA if is_immediate && !self.memory.is_scarce => 0,
                 // It is kept until its last watch is set.
                 code::SET_WATCHES | code::SET_WATCHES2 => body.len(),
-                _ => round.view.reply_size(self.session.id, op, body, LOCKED_WORK),
+                _ => round.view.reply_size(self.session.id, op, body, round.max_short_read()),
             };
             if !self.reserve(bytes) {
-                return false;
+                return None;
             }
             if bytes >= LARGE {
                 replies += bytes;
@@ -163,7 +163,7 @@ impl Connection {
             reserved.granted_write = 0;
             reserved.replies = replies;
         }
-        true
+        Some(bytes)
     }
 
     /// Follows an attempt to write: before that, a client cannot have stalled. `is_readable` says

@@ -10,10 +10,10 @@
 use std::sync::Arc;
 
 use super::{Connection, Fate, OUTPUT_PAUSE};
-use crate::net::round::{LOCKED_WORK, Round};
+use crate::net::round::Round;
 use crate::net::sampler::Sample;
 use crate::net::view::Serving;
-use crate::pipeline::read::{Viewer, WatchBatches, ZNODE_COST};
+use crate::pipeline::read::{Viewer, WatchBatches};
 use crate::pipeline::{ConnId, Splice};
 use crate::tree::DbState;
 use crate::wire::{Id, code};
@@ -68,6 +68,7 @@ impl Connection {
         xid: i32,
         op: i32,
         body: &[u8],
+        reply_size: usize,
         round: &mut Round<'_>,
     ) -> bool {
         if !self.defers_long_reads || matches!(op, code::GET_DATA | code::EXISTS) {
@@ -78,9 +79,11 @@ impl Connection {
                 WatchBatches::new(op, body).ok().map(State::SettingWatches)
             }
             _ => {
-                // A frozen copy must not cost more than the read that it replaces.
-                let limit = LOCKED_WORK.max(ZNODE_COST / 4 * round.view.state.tree.freeze_cost());
-                let cost = round.view.cost(self.session.id, op, body, limit);
+                let limit = round.max_short_read();
+                let cost = match op {
+                    code::MULTI_READ => reply_size,
+                    _ => round.view.cost(self.session.id, op, body, limit),
+                };
                 round.work += cost;
                 // Outdated znodes are freed only once no view is left.
                 let freezes = cost > limit && !round.server.memory.views_are_costly();

@@ -21,7 +21,7 @@ use crate::wire::{ErrorCode, code, op};
 const REQUEST_HEADER_BYTES: usize = 12;
 
 impl Connection {
-    pub(super) fn request(&mut self, frame: &[u8], round: &mut Round<'_>) {
+    pub(super) fn request(&mut self, frame: &[u8], reply_size: usize, round: &mut Round<'_>) {
         if frame.len() < 8 {
             let len = frame.len();
             return self.close(Level::Warn, format_args!("Request too short: {len} bytes"));
@@ -57,8 +57,10 @@ impl Connection {
         round.tally.ops.count(op);
         self.begin_trace(xid, op, body, round);
         match round.tally.sampler.select() {
-            Some(weight) if op != code::PING => self.dispatch_sampled(weight, xid, op, body, round),
-            _ => self.dispatch(xid, op, body, round),
+            Some(weight) if op != code::PING => {
+                self.dispatch_sampled(weight, xid, op, body, reply_size, round)
+            }
+            _ => self.dispatch(xid, op, body, reply_size, round),
         }
     }
 
@@ -69,11 +71,12 @@ impl Connection {
         xid: i32,
         op: i32,
         body: &[u8],
+        reply_size: usize,
         round: &mut Round<'_>,
     ) {
         let slots = self.pending.slots.len();
         let output = self.unsent_len();
-        self.dispatch(xid, op, body, round);
+        self.dispatch(xid, op, body, reply_size, round);
         let sample = Sample {
             weight,
             conn: self.id,
@@ -90,9 +93,16 @@ impl Connection {
     }
 
     #[inline]
-    fn dispatch(&mut self, xid: i32, op: i32, body: &[u8], round: &mut Round<'_>) {
+    fn dispatch(
+        &mut self,
+        xid: i32,
+        op: i32,
+        body: &[u8],
+        reply_size: usize,
+        round: &mut Round<'_>,
+    ) {
         if is_read(op) {
-            self.read(xid, op, body, round);
+            self.read(xid, op, body, reply_size, round);
         } else if round.serving == Serving::ReadOnly && needs_leader(op) {
             let zxid = round.view.state.tree.last_zxid();
             self.reply_in_order(xid, op, (zxid, ErrorCode::NotReadOnly, &[]), false, round);
@@ -122,8 +132,8 @@ impl Connection {
         );
     }
 
-    fn read(&mut self, xid: i32, op: i32, body: &[u8], round: &mut Round<'_>) {
-        if self.defer_if_long(xid, op, body, round) {
+    fn read(&mut self, xid: i32, op: i32, body: &[u8], reply_size: usize, round: &mut Round<'_>) {
+        if self.defer_if_long(xid, op, body, reply_size, round) {
             return;
         }
         let follows_writes =

@@ -1,6 +1,6 @@
 //! Estimates the cost of a read before it is executed, so that long reads can run without the lock.
 
-use super::{MAX_MULTI_REPLY, ReadView, Viewer, path};
+use super::{MAX_MULTI_REPLY, ReadView, Viewer, path, prefetch_parts};
 use crate::tree::{DataTree, DbState};
 use crate::wire::jute::Result as Decoded;
 use crate::wire::proto::MultiHeader;
@@ -17,7 +17,8 @@ const LONG_REPLY_BYTES: usize = 1 << 20;
 
 impl ReadView<'_> {
     /// The cost of a read that may visit many znodes, and 0 for any other. The estimate stops
-    /// soon after it exceeds `limit`, so that it is cheap itself.
+    /// soon after it exceeds `limit`, so that it is cheap itself. The cost of a multiRead is its
+    /// [`Self::reply_size`].
     pub(crate) fn cost(&self, session: i64, op: i32, body: &[u8], limit: usize) -> usize {
         let (tree, r) = (self.tree(), &mut Reader::new(body));
         let mut znode = || tree.lookup(&path(r).ok()?);
@@ -29,8 +30,7 @@ impl ReadView<'_> {
             code::GET_ALL_CHILDREN_NUMBER => {
                 ZNODE_COST * znode().map_or(0, |id| tree.count_cost(id, most))
             }
-            code::GET_EPHEMERALS => LOOKUP_COST * tree.ephemerals(session).take(most).count(),
-            code::MULTI_READ => multi_read_cost(tree, r, limit).unwrap_or(0),
+            code::GET_EPHEMERALS => LOOKUP_COST * tree.ephemeral_count_of(session).min(most),
             _ => 0,
         }
     }
@@ -44,7 +44,7 @@ impl ReadView<'_> {
             code::GET_CHILDREN | code::GET_CHILDREN2 => self.cost(session, op, body, limit),
             code::MULTI_READ => {
                 let most = self.state.memory.limit().multi_read().min(MAX_MULTI_REPLY);
-                multi_read_size(tree, body, limit).unwrap_or(0).min(most)
+                multi_read_size(tree, body, limit).min(most)
             }
             code::GET_EPHEMERALS => match self.cost(session, op, body, limit) {
                 cost if cost > limit => cost.max(LONG_REPLY_BYTES),
@@ -72,25 +72,17 @@ impl ReadView<'_> {
     }
 }
 
-fn multi_read_cost(tree: &DataTree, r: &mut Reader<'_>, limit: usize) -> Decoded<usize> {
-    let mut cost = 0;
-    while cost <= limit
-        && let Some(part) = next_part_cost(tree, r)?
-    {
-        cost += part;
-    }
-    Ok(cost)
-}
-
-/// Looks up as many parts as `limit` allows, and assumes that the others are alike.
-fn multi_read_size(tree: &DataTree, body: &[u8], limit: usize) -> Decoded<usize> {
+/// Looks up as many parts as `limit` allows, and assumes that the others are alike. The parts before
+/// a malformed one count, since they are executed.
+fn multi_read_size(tree: &DataTree, body: &[u8], limit: usize) -> usize {
     let (mut size, r) = (0, &mut Reader::new(body));
-    for _ in 0..=limit / LOOKUP_COST {
-        let Some(part) = next_part_cost(tree, r)? else { return Ok(size) };
+    for index in 0..=limit / LOOKUP_COST {
+        prefetch_parts(tree, r, index);
+        let Ok(Some(part)) = next_part_cost(tree, r) else { return size };
         size += part;
     }
     let examined = body.len() - r.rest().len();
-    Ok((size.saturating_mul(body.len()) / examined).max(LONG_REPLY_BYTES))
+    (size.saturating_mul(body.len()) / examined).max(LONG_REPLY_BYTES)
 }
 
 /// `None` at the end of the multiRead.
