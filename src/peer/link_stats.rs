@@ -8,8 +8,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::base::metrics::{Summary, SummaryTotal};
 use crate::replica::{LinkCommand, LinkEvent};
-use crate::wire::quorum::packet;
-use crate::wire::{DecodeError, Reader};
+use crate::wire::quorum::{PacketView, packet};
 
 /// With this many learners on record, those that are disconnected are forgotten.
 const MAX_LEARNERS: usize = 1_000;
@@ -38,8 +37,7 @@ impl Packets {
 
     fn encoded_in(bytes: &[u8]) -> Self {
         let mut packets = Self { bytes: bytes.len() as i64, ..Self::default() };
-        let mut reader = Reader::new(bytes);
-        while let Ok((kind, zxid)) = skip_packet(&mut reader) {
+        for PacketView { kind, zxid, .. } in PacketView::all_in(bytes) {
             packets.count += 1;
             // TRANSFER has a server id in place of the zxid.
             if zxid > 0 && kind != packet::TRANSFER {
@@ -48,13 +46,6 @@ impl Packets {
         }
         packets
     }
-}
-
-/// Returns the kind and zxid of a packet for a learner, without copying its payload.
-fn skip_packet(reader: &mut Reader<'_>) -> Result<(i32, i64), DecodeError> {
-    let (kind, zxid, _payload) = (reader.i32()?, reader.i64()?, reader.buffer()?);
-    let _null_authinfo = reader.i32()?;
-    Ok((kind, zxid))
 }
 
 /// The counters of one link since it was opened, or since they were reset.
@@ -122,10 +113,11 @@ impl LinkStats {
 
     pub(super) fn received(&self, event: &LinkEvent) {
         let LinkEvent::Packets(packets) = event else { return };
-        let requests = packets.iter().filter(|p| p.kind == packet::REQUEST).count();
         let traffic = &mut lock(&self.counters).traffic;
-        traffic.packets_received += packets.len() as i64;
-        traffic.requests += requests as i64;
+        for packet in packets.views() {
+            traffic.packets_received += 1;
+            traffic.requests += i64::from(packet.kind == packet::REQUEST);
+        }
     }
 
     /// Counts packets that were written without being queued.

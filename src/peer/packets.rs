@@ -19,8 +19,8 @@ use crate::replica::LinkEvent;
 use crate::storage::snapshot;
 use crate::transport::stream::Stream;
 use crate::tree::DataTree;
-use crate::wire::quorum::{QuorumPacket, packet};
-use crate::wire::{DecodeError, Reader, Record};
+use crate::wire::quorum::{PacketBatch, PacketView, packet};
+use crate::wire::{DecodeError, Reader};
 
 /// How long to wait for the log to catch up before links are read again: the log sends no wake-up.
 pub const CATCHING_UP: Duration = Duration::from_millis(10);
@@ -51,21 +51,35 @@ impl PacketReader {
         &self.buf[self.start..self.end]
     }
 
-    /// The next packet if all of it is here.
-    fn buffered(&mut self) -> io::Result<Option<QuorumPacket>> {
-        let mut reader = Reader::new(self.unread());
-        match QuorumPacket::read(&mut reader) {
-            Ok(packet) => {
-                self.start = self.end - reader.rest().len();
-                Ok(Some(packet))
+    /// Takes the complete packets. One that `ends_batch` is taken too, but is not in the batch. The
+    /// error is that of the bytes after them.
+    fn buffered(
+        &mut self,
+        mut ends_batch: impl FnMut(&PacketView<'_>) -> bool,
+    ) -> (PacketBatch, io::Result<()>) {
+        let unread = self.unread();
+        let mut reader = Reader::new(unread);
+        let (mut taken, mut batched) = (0, 0);
+        let result = loop {
+            match PacketView::read(&mut reader) {
+                Ok(packet) => {
+                    taken = unread.len() - reader.rest().len();
+                    if ends_batch(&packet) {
+                        break Ok(());
+                    }
+                    batched = taken;
+                }
+                Err(DecodeError::Truncated { needed, left })
+                    if unread.len() - taken - left + needed <= self.max_packet =>
+                {
+                    break Ok(());
+                }
+                Err(e) => break Err(io::Error::new(io::ErrorKind::InvalidData, e)),
             }
-            Err(DecodeError::Truncated { needed, left })
-                if self.end - self.start - left + needed <= self.max_packet =>
-            {
-                Ok(None)
-            }
-            Err(e) => Err(io::Error::new(io::ErrorKind::InvalidData, e)),
-        }
+        };
+        let packets = PacketBatch::from_encoded(unread[..batched].to_vec());
+        self.start += taken;
+        (packets, result)
     }
 
     /// Waits for more bytes.
@@ -81,19 +95,12 @@ impl PacketReader {
         self.make_room();
         let taken = self.input.read_now(&mut self.buf[self.end..])?;
         self.end += taken.0;
-        let mut packets = Vec::new();
-        let parsed = loop {
-            match self.buffered() {
-                Ok(Some(packet)) => packets.push(packet),
-                Ok(None) => break Ok(taken),
-                Err(e) => break Err(e),
-            }
-        };
-        // An empty list reports part of a packet. `Progress` can also come from the writer.
+        let (packets, parsed) = self.buffered(|_| false);
+        // An empty batch reports part of a packet. `Progress` can also come from the writer.
         if !packets.is_empty() || taken.0 > 0 {
             report(LinkEvent::Packets(packets));
         }
-        parsed
+        parsed.map(|()| taken)
     }
 
     fn make_room(&mut self) {
@@ -128,7 +135,7 @@ fn reason(error: &io::Error) -> String {
 }
 
 /// From such a packet on its link is steady: the learner has all that the leader had.
-fn makes_steady(packet: &QuorumPacket) -> bool {
+fn makes_steady(packet: &PacketView<'_>) -> bool {
     matches!(packet.kind, packet::ACK | packet::UPTODATE)
 }
 
@@ -160,19 +167,21 @@ fn read_batch(
     settings: &LinkSettings,
     report: &(impl Fn(LinkId, LinkEvent) + Sync),
 ) -> io::Result<bool> {
-    let mut packets = Vec::new();
     let mut steady = false;
-    while let Some(packet) = input.buffered()? {
-        steady |= makes_steady(&packet);
-        // A snapshot has no size limit, so none is read from a learner. Its SNAP ends the link.
-        if packet.kind == packet::SNAP && id < FIRST_LEARNER_LINK {
-            report(id, LinkEvent::Packets(std::mem::take(&mut packets)));
-            let tree = read_snapshot(id, packet.zxid, input, settings, report)?;
-            report(id, LinkEvent::Snapshot { zxid: packet.zxid, tree });
-        } else {
-            packets.push(packet);
-        }
-    }
+    let packets = loop {
+        let mut snap = None;
+        let (packets, parsed) = input.buffered(|packet| {
+            steady |= makes_steady(packet);
+            // A snapshot has no size limit, so none is read from a learner. Its SNAP ends the link.
+            snap = (packet.kind == packet::SNAP && id < FIRST_LEARNER_LINK).then_some(packet.zxid);
+            snap.is_some()
+        });
+        parsed?;
+        let Some(zxid) = snap else { break packets };
+        report(id, LinkEvent::Packets(packets));
+        let tree = read_snapshot(id, zxid, input, settings, report)?;
+        report(id, LinkEvent::Snapshot { zxid, tree });
+    };
     if !packets.is_empty() {
         report(id, LinkEvent::Packets(packets));
     } else if id < FIRST_LEARNER_LINK && input.unread().starts_with(&packet::PROPOSAL.to_be_bytes())
@@ -273,7 +282,8 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::wire::{Id, Put};
+    use crate::wire::quorum::QuorumPacket;
+    use crate::wire::{Id, Put, Record};
 
     const MAX: usize = 1 << 20;
 
@@ -288,9 +298,9 @@ mod tests {
         let input = Stream::from(TcpStream::connect(address).unwrap());
         let mut reader = PacketReader::new(Arc::new(input), max_packet);
         let read = loop {
-            match reader.buffered() {
-                Ok(None) => {}
-                done => break done,
+            match reader.buffered(|_| false) {
+                (packets, Ok(())) if packets.is_empty() => {}
+                (packets, parsed) => break parsed.map(|()| packets.packets().next()),
             }
             if let Err(e) = reader.fill() {
                 break Err(e);

@@ -23,7 +23,7 @@ use crate::quorum::learner::{
 use crate::quorum::observation::{Rule, violation};
 use crate::wire::data_report::Condition;
 use crate::wire::election::Abstention;
-use crate::wire::quorum::{QuorumPacket, SessionTouch, packet, write_touches};
+use crate::wire::quorum::{PacketBatch, QuorumPacket, SessionTouch, packet, write_touches};
 use crate::wire::{Txn, TxnRecord, epoch_of, time_of};
 
 impl Replica {
@@ -142,7 +142,7 @@ impl Replica {
     pub(super) fn on_leader_event(&mut self, event: LinkEvent, cx: Cx<'_>, out: &mut Outputs) {
         let following = self.role.following();
         match event {
-            LinkEvent::Packets(packets) => self.on_leader_packets(packets, cx, out),
+            LinkEvent::Packets(packets) => self.on_leader_packets(&packets, cx, out),
             LinkEvent::Snapshot { zxid, tree } => {
                 following.snapshot = Some(tree);
                 let snap = QuorumPacket::bare(packet::SNAP, zxid);
@@ -159,11 +159,11 @@ impl Replica {
 
     /// Handles each packet and all its outputs before the next. One of them may end the role, and
     /// the core must then not have seen the later packets.
-    fn on_leader_packets(&mut self, packets: Vec<QuorumPacket>, cx: Cx<'_>, out: &mut Outputs) {
+    fn on_leader_packets(&mut self, packets: &PacketBatch, cx: Cx<'_>, out: &mut Outputs) {
         if let Some(core) = &self.role.following().core {
-            core.prefetch(packets.iter().filter(|packet| packet.kind == packet::COMMIT).count());
+            core.prefetch(packets.views().filter(|packet| packet.kind == packet::COMMIT).count());
         }
-        for packet in packets {
+        for packet in packets.packets() {
             if self.monitor_master(&packet, cx, out) {
                 continue;
             }

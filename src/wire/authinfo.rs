@@ -1,61 +1,63 @@
-//! Decodes the client identities of forwarded requests into reused lists. Reuse has no effect on
-//! any result.
+//! The client identities of a forwarded request.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::sync::Arc;
 
-use super::jute::{Reader, Result, text};
+use super::jute::{Reader, Record, Result, text};
 use super::proto::Id;
 
-const SPARE_LISTS: usize = 256;
-/// A list with more identities, or with a longer one, is not kept.
-const MAX_IDS: usize = 4;
-const MAX_ID_BYTES: usize = 128;
-
-thread_local! {
-    static SPARE: RefCell<Vec<Vec<Id>>> = const { RefCell::new(Vec::new()) };
+/// An encoded list of identities, which is known to be complete.
+#[derive(Debug, Clone, Copy)]
+pub struct AuthInfo<'a> {
+    /// `None` for a null list.
+    count: Option<usize>,
+    entries: &'a [u8],
 }
 
-#[inline]
-pub(super) fn read(reader: &mut Reader<'_>) -> Result<Option<Vec<Id>>> {
-    reader.count()?.map(|count| read_ids(reader, count)).transpose()
-}
-
-fn read_ids(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Id>> {
-    let mut ids = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
-    ids.truncate(count);
-    for index in 0..count {
-        if index == ids.len() {
-            ids.push(Id::default());
+impl<'a> AuthInfo<'a> {
+    #[inline]
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self> {
+        let count = reader.count()?;
+        let rest = reader.rest();
+        for _ in 0..count.unwrap_or(0) {
+            let (_scheme, _id) = (reader.buffer()?, reader.buffer()?);
         }
-        overwrite(&mut ids[index].scheme, reader)?;
-        overwrite(&mut ids[index].id, reader)?;
+        Ok(Self { count, entries: &rest[..rest.len() - reader.rest().len()] })
     }
-    Ok(ids)
+
+    #[inline]
+    pub(super) fn to_list(self) -> Option<Vec<Id>> {
+        let mut reader = Reader::new(self.entries);
+        self.count.map(|count| (0..count).map(|_| Id::read(&mut reader).expect(COMPLETE)).collect())
+    }
+
+    /// Replaces `ids` with this list. It reuses their memory if nothing else refers to it.
+    pub(crate) fn decode_into(self, ids: &mut Arc<[Id]>) {
+        let Some(ids) = Arc::get_mut(ids).filter(|ids| Some(ids.len()) == self.count) else {
+            *ids = self.to_list().unwrap_or_default().into();
+            return;
+        };
+        let mut reader = Reader::new(self.entries);
+        for id in ids {
+            overwrite(&mut id.scheme, &mut reader);
+            overwrite(&mut id.id, &mut reader);
+        }
+    }
 }
 
-/// Most requests have the identities of an earlier one, which need no validation and no copy.
-fn overwrite(old: &mut Cow<'_, str>, reader: &mut Reader<'_>) -> Result<()> {
-    let new = reader.buffer()?.unwrap_or_default();
+const COMPLETE: &str = "`AuthInfo::read` has found every field";
+
+/// Most fields equal those of the previous request, and then need no validation and no copy.
+fn overwrite(old: &mut Cow<'_, str>, reader: &mut Reader<'_>) {
+    let new = reader.buffer().expect(COMPLETE).unwrap_or_default();
     if new != old.as_bytes() {
         text(new).as_ref().clone_into(old.to_mut());
     }
-    Ok(())
-}
-
-pub(crate) fn recycle(ids: Vec<Id>) {
-    let is_short = |id: &Id| id.scheme.len() + id.id.len() <= MAX_ID_BYTES;
-    SPARE.with_borrow_mut(|spare| {
-        if spare.len() < SPARE_LISTS && ids.len() <= MAX_IDS && ids.iter().all(is_short) {
-            spare.push(ids);
-        }
-    });
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::Record;
 
     #[test]
     fn a_reused_list_has_no_identity_of_the_previous_client() {
@@ -63,9 +65,23 @@ mod tests {
         let lists = [vec![], vec![Id::default()], vec![user.clone()], vec![user, admin]];
         for previous in &lists {
             for next in lists.iter().cloned().map(Some).chain([None]) {
-                recycle(previous.clone());
-                assert_eq!(read(&mut Reader::new(&next.to_bytes())), Ok(next));
+                let bytes = next.to_bytes();
+                let authinfo = AuthInfo::read(&mut Reader::new(&bytes)).unwrap();
+                assert_eq!(authinfo.to_list(), next);
+                let mut ids = previous.clone().into();
+                authinfo.decode_into(&mut ids);
+                assert_eq!(*ids, *next.unwrap_or_default());
             }
         }
+    }
+
+    #[test]
+    fn a_list_that_is_still_in_use_is_not_overwritten() {
+        let (first, second) = (Id::new("ip", "10.0.0.1"), Id::new("ip", "10.0.0.2"));
+        let in_use: Arc<[Id]> = [first.clone()].into();
+        let mut ids = Arc::clone(&in_use);
+        let bytes = vec![second.clone()].to_bytes();
+        AuthInfo::read(&mut Reader::new(&bytes)).unwrap().decode_into(&mut ids);
+        assert_eq!((&*in_use, &*ids), (&[first][..], &[second][..]));
     }
 }

@@ -1,7 +1,6 @@
 //! The state of a leader, which ends with that role.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use crate::pipeline::Caller;
 use crate::quorum::failure_detector::LearnerMonitor;
@@ -10,7 +9,7 @@ use crate::replica::Sequencer;
 use crate::replica::requests::{PendingRequests, Unfinished};
 use crate::replica::sessions::expiry::Expiry;
 use crate::session::Owner;
-use crate::wire::{Id, authinfo};
+use crate::wire::authinfo::AuthInfo;
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy)]
@@ -90,14 +89,8 @@ impl Leading {
     }
 
     /// The caller of a forwarded request. It reuses the memory of the previous one.
-    pub(in crate::replica) fn caller(&mut self, mut ids: Vec<Id>) -> Caller {
-        match Arc::get_mut(&mut self.last_caller.ids) {
-            Some(last) if last.len() == ids.len() => {
-                last.swap_with_slice(&mut ids);
-                authinfo::recycle(ids);
-            }
-            _ => self.last_caller.ids = ids.into(),
-        }
+    pub(in crate::replica) fn caller(&mut self, authinfo: AuthInfo<'_>) -> Caller {
+        authinfo.decode_into(&mut self.last_caller.ids);
         self.last_caller.clone()
     }
 

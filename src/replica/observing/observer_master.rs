@@ -94,7 +94,7 @@ impl Replica {
     ) {
         let now = cx.now.mono;
         let serves = match event {
-            LinkEvent::Packets(packets) => packets.into_iter().try_for_each(|packet| {
+            LinkEvent::Packets(packets) => packets.packets().try_for_each(|packet| {
                 if self.identify_learner(link, &packet, out)
                     || self.review_learners_key(link, &packet, cx, out)
                     || self.take_learner_report(link, &packet, cx, out)
