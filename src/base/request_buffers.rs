@@ -14,8 +14,8 @@ use super::cache;
 /// The largest size in glibc's per-thread cache.
 const MAX_LENGTH: usize = 1024;
 const BATCH_BUFFERS: usize = 32;
-/// The channel holds 512 KB at most.
-const BATCHES: usize = 16;
+/// The channel holds 2 MB at most.
+const BATCHES: usize = 64;
 
 type Batch = Vec<Box<[u8]>>;
 
