@@ -18,6 +18,9 @@ pub const FIRST_LEARNER_LINK: LinkId = 1 << 30;
 /// The limit on bytes queued for all peers together. A single peer may use half of it.
 pub const MAX_WAITING: usize = 512 << 20;
 
+/// With fewer CPUs, a busy server has none to spare.
+pub const MANY_CPUS: usize = 4;
+
 /// The limits and resources of a link.
 #[derive(Clone)]
 pub struct LinkSettings {
@@ -27,6 +30,8 @@ pub struct LinkSettings {
     pub max_waiting: usize,
     /// Bytes currently queued on all links.
     pub waiting: Arc<AtomicUsize>,
+    /// Whether the writer threads can run beside the commit thread without delaying other threads.
+    pub has_spare_cpus: bool,
     pub write_timeout: Duration,
     pub disk: SharedDisk,
     pub layout: Layout,
