@@ -28,7 +28,7 @@ from wire import buffer, create, flag, i32, i64, string, strings
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 RECORD_BYTES = 1 << 14
 # IronKeeper sends values and listings of this size without copying them.
-SHARED_BYTES = 128 << 10
+SHARED_BYTES = 32 << 10
 # The length, the reply header, the length of the value, and the stat.
 GET_DATA_OVERHEAD = 4 + 16 + 4 + 68
 PERSISTENT_RECURSIVE = 1
