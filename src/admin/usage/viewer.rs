@@ -49,8 +49,8 @@ impl<'a> Viewer<'a> {
         (self.may_read)(acl)
     }
 
-    /// Whether every ACL of a tree is readable, so that none of its `rows` paths needs a check. That
-    /// is examined only while it is cheaper than those checks.
+    /// Whether every ACL of a tree is readable, so that none of its `rows` paths needs a check.
+    /// That is examined only while it is cheaper than those checks.
     pub(crate) fn may_read_all(&self, acls: &AclLists, rows: usize) -> bool {
         let mut lists = acls.iter().map(|(_, acl)| acl).inspect(|_| background::step());
         self.may_read(acls.get(AclId::OPEN))

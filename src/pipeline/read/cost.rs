@@ -72,8 +72,8 @@ impl ReadView<'_> {
     }
 }
 
-/// Looks up as many parts as `limit` allows, and assumes that the others are alike. The parts before
-/// a malformed one count, since they are executed.
+/// Looks up as many parts as `limit` allows, and assumes that the others are alike. The parts
+/// before a malformed one count, since they are executed.
 fn multi_read_size(tree: &DataTree, body: &[u8], limit: usize) -> usize {
     let (mut size, r) = (0, &mut Reader::new(body));
     for index in 0..=limit / LOOKUP_COST {
