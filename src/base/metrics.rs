@@ -605,6 +605,15 @@ impl Registry {
         totals
     }
 
+    /// Only the proposal sizes; all other totals are zero.
+    pub(crate) fn proposal_totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for shard in self.lock().iter() {
+            shard.proposal_sizes.add_to(&mut totals.proposal_sizes);
+        }
+        totals
+    }
+
     /// What `srst` does. A count made by another thread at this very moment may survive.
     pub fn reset(&self) {
         self.lock().iter().for_each(|shard| shard.reset());
@@ -723,7 +732,9 @@ mod tests {
         let none = Sizes { last: -1, min: -1, max: -1 };
         assert_eq!(registry.totals().proposal_sizes, none);
         [36, 138, 58].iter().for_each(|size| leader.proposal_sizes.set(*size));
-        assert_eq!(registry.totals().proposal_sizes, Sizes { last: 58, min: 36, max: 138 });
+        for totals in [registry.totals(), registry.proposal_totals()] {
+            assert_eq!(totals.proposal_sizes, Sizes { last: 58, min: 36, max: 138 });
+        }
         registry.reset();
         assert_eq!(registry.totals().proposal_sizes, none);
     }
