@@ -24,7 +24,7 @@ from harness.production.site import SECURITY
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600), pytest.mark.usefixtures("only_ours")]
 
-# The wrong results of a release that this program corrects: patterns of differences, with reasons.
+# Patterns of the intended differences from a release: corrections, and breaks in the changelog.
 CORRECTED = {
     "0.10.0": [
         # They described sessionSecretFile, which is refused. The changelog has the step.
