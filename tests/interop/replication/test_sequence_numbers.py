@@ -30,7 +30,7 @@ def seed(server):
     (server.version_2 / "snapshot.0").write_bytes(body + i64(zlib.adler32(body)) + string("/"))
 
 
-def test_the_last_number_repeats_but_no_lock_has_two_holders(lab):
+def test_no_id_is_repeated_and_no_lock_has_two_holders(lab):
     ensemble = lab.ensemble([zk.JAVA, zk.OURS, zk.OURS])
     java = ensemble[1]
     for server in ensemble:
@@ -38,10 +38,12 @@ def test_the_last_number_repeats_but_no_lock_has_two_holders(lab):
     ensemble.start_led_by_last()
     client = KazooClient(java.address)
     client.start()
-    paths = [client.create(f"/lock/{name}-", sequence=True) for name in "abcd"]
-    assert [int(path[-10:]) for path in paths] == [END - 2, END - 1, END, END]
+    paths = [client.create(f"/lock/{name}-", sequence=True) for name in "ab"]
+    assert [int(path[-10:]) for path in paths] == [END - 2, END - 1]
     for path in paths:
         client.delete(path)
+    with pytest.raises(BadArgumentsError):
+        client.create("/lock/c-", sequence=True)
     assert client.create("/lock/e-", ephemeral=True, sequence=True) == f"/lock/e-{END}"
     with pytest.raises(BadArgumentsError):
         client.create("/lock/f-", ephemeral=True, sequence=True)

@@ -41,13 +41,15 @@ fn a_create_after_the_last_cversion_predicts_the_digest() {
 }
 
 #[test]
-fn the_last_sequence_number_repeats_as_in_java() {
+fn no_persistent_znode_gets_a_sequence_number_twice() {
+    let refused = ErrorCode::BadArguments.code();
     let mut w = with_counter(i32::MAX - 1);
-    for prefix in ["/p/x", "/p/y", "/p/z"] {
-        w.must(ME, create(prefix, 2));
-    }
-    assert_eq!(children(&w, "/p"), ["a", "x2147483646", "y2147483647", "z2147483647"]);
-    assert_eq!(w.err(ME, create("/p/z", 2)), ErrorCode::NodeExists.code());
+    w.must(ME, create("/p/x", 2));
+    assert_eq!(w.err(ME, create("/p/y", 2)), refused);
+    w.must(ME, multi(vec![delete("/p/a", -1), delete("/p/x2147483646", -1)]));
+    assert_eq!(w.err(ME, create("/p/x", 2)), refused);
+    assert_eq!(w.run(ME, multi(vec![create("/p/x", 2)])).err, refused);
+    assert!(children(&w, "/p").is_empty());
 }
 
 #[test]
