@@ -16,6 +16,9 @@ use crate::wire::election::Handshake;
 
 /// Connects to the first address that answers.
 pub(super) fn connect(shared: &Shared, addresses: &[Address]) -> io::Result<Stream> {
+    if shared.lacks_own_address() {
+        return Err(io::Error::other("this server cannot bind its own election address"));
+    }
     let socket = connect::connect(addresses.to_vec(), shared.config.connect_timeout)?;
     secure(shared, socket, addresses)
 }

@@ -60,7 +60,9 @@ pub(super) fn places(shared: &Shared, own: Vec<Address>) -> Vec<Address> {
 pub(super) fn heed_failure(shared: &Shared, error: &io::Error, so_long: Duration) {
     let attempts = shared.config.bind_attempts;
     let is_over = attempts > 0 && so_long >= Duration::from_secs(u64::from(attempts) - 1);
-    if is_over && error.kind() != io::ErrorKind::NotFound {
+    let is_resolved = error.kind() != io::ErrorKind::NotFound;
+    shared.bind_failed.store(is_resolved, Ordering::Release);
+    if is_over && is_resolved {
         let failed = MeshEvent::ListenerFailed { error: error.to_string() };
         shared.emit(failed, || shared.is_closed());
     }

@@ -412,6 +412,30 @@ fn a_port_that_cannot_be_bound_is_reported_after_the_attempts() {
     patient(usable);
 }
 
+/// The holder of the address may be the member with this ID, whose links a dial would replace.
+#[test]
+fn a_server_dials_only_once_its_own_address_is_free() {
+    let holder = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    let ports = [free_port(), holder.local_addr().unwrap().port()];
+    let _first = Node::start_with(MeshConfig::new(1), members(1, &ports[..1]));
+    let config = MeshConfig { bind_attempts: 0, ..MeshConfig::new(2) };
+    let second = Node::start_with(config, members(2, &ports));
+    let event = second.wait_for("the first dial", |_| true);
+    assert!(matches!(event, MeshEvent::Silent { sid: 1, .. }), "{event:?}");
+    drop(holder);
+    second.wait_connected(1);
+}
+
+/// DNS may learn the name of a pod only once the pod has joined.
+#[test]
+fn a_server_whose_own_name_does_not_resolve_dials() {
+    let ports = [free_port(), free_port()];
+    let _first = Node::start_with(MeshConfig::new(1), members(1, &ports[..1]));
+    // An empty label fails without a query.
+    let own = vec![Address::new("not..yet", ports[1])];
+    Node::start_with(MeshConfig::new(2), Members { own, ..members(2, &ports) }).wait_connected(1);
+}
+
 #[test]
 fn on_all_interfaces_without_resolving_its_own_name() {
     let port = free_port();
