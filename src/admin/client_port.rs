@@ -1,6 +1,7 @@
 //! A client listener, shared by the thread that moves it and those that report on it.
 
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::Address;
@@ -24,6 +25,15 @@ impl ClientListeners {
     pub(super) fn unbound(&self) -> Option<Address> {
         let mut ports = [&self.plaintext].into_iter().chain(&self.tls);
         ports.find_map(|port| port.wanted().filter(|_| port.bound().is_none()))
+    }
+
+    /// Whether a client can connect at this address of the host.
+    pub(super) fn accept_at(&self, ip: IpAddr) -> bool {
+        let ports = [&self.plaintext].into_iter().chain(&self.tls);
+        ports.filter_map(|port| port.listener.local_address()).any(|bound| match bound.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => ip.is_ipv4(),
+            bound => bound.is_unspecified() || bound.to_canonical() == ip,
+        })
     }
 }
 

@@ -4,7 +4,6 @@
 mod audit;
 mod backup;
 mod command;
-mod cross_site;
 mod fields;
 mod listings;
 mod members;

@@ -2,9 +2,10 @@
 //! serving, authorization, and the HTTP method. Privileged commands are audited here, so that none
 //! can omit it.
 
+use super::audit;
 use super::fields::Fields;
-use super::{audit, cross_site};
 use crate::admin::access::{self, Denied};
+use crate::admin::cross_site;
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Request, Response};
 use crate::admin::json::Json;

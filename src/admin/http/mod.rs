@@ -8,7 +8,7 @@ mod response;
 mod tunnel;
 
 use std::io;
-use std::net::{IpAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -98,7 +98,7 @@ impl HttpServer {
     }
 
     fn accept(self: &Arc<Self>, socket: TcpStream, peer: IpAddr) {
-        let port = socket.local_addr().ok().map(|address| address.port());
+        let local = socket.local_addr().ok();
         let Some(connection) = self.register(socket.into()) else {
             return log::warn!(
                 "Too many HTTP connections: rejected {peer}, all {MAX_CONNECTIONS} are busy"
@@ -107,7 +107,7 @@ impl HttpServer {
         let server = Arc::clone(self);
         let served = Arc::clone(&connection);
         let serve = move || {
-            if let Err(e) = server.serve(&served, peer, port) {
+            if let Err(e) = server.serve(&served, peer, local) {
                 log::debug!("Closed HTTP connection from {peer}: {e}");
             }
             server.close(&served);
@@ -171,10 +171,10 @@ impl HttpServer {
         &self,
         connection: &HttpConnection,
         peer: IpAddr,
-        port: Option<u16>,
+        local: Option<SocketAddr>,
     ) -> io::Result<()> {
         connection.stream.set_write_timeout(self.timeout)?;
-        self.negotiate_tls(connection, port)?;
+        self.negotiate_tls(connection, local.map(|address| address.port()))?;
         let mut input = Input::new(connection, self.timeout);
         loop {
             let mut request = match Request::read(&mut input, peer)? {
@@ -183,6 +183,7 @@ impl HttpServer {
                 Some(Err(error)) => return error.write(connection, false, false),
             };
             request.client_trust = self.https.as_ref().and_then(|it| it.client_trust.clone());
+            request.local = local.map(|address| address.ip().to_canonical());
             let mut body = request.body(&mut input);
             let response = self.handler.handle(&request, &mut body);
             // A proxy must not send another request into a tunnel.

@@ -63,6 +63,8 @@ pub struct Request {
     pub parameters: BTreeMap<String, String>,
     /// The socket's remote address, regardless of `X-Forwarded-For`.
     pub peer: IpAddr,
+    /// The address of this host at which the request arrived.
+    pub local: Option<IpAddr>,
     /// The chain that the client presented in the TLS handshake.
     pub certificates: Vec<Vec<u8>>,
     pub is_tls: bool,
@@ -152,6 +154,7 @@ impl Request {
             path: decode(path)?,
             parameters,
             peer,
+            local: None,
             certificates: Vec::new(),
             is_tls: false,
             client_trust: None,

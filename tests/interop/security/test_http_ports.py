@@ -11,6 +11,7 @@ import wire
 from harness import client_tls, metrics, probes, tree, zk
 from harness.admin_server import SUPER, admin_command, wait_for_http
 from harness.certificates import PASSWORD, CertificateAuthority
+from harness.network import SECOND
 from harness.operator_commands import Cluster, audit_records, run
 from wire import acls, i32, string
 
@@ -19,11 +20,11 @@ CHECK = "/commands/check_access"
 BROWSER = {"User-Agent": "Mozilla/5.0", "Accept-Language": "en"}
 
 
-def status(port, path, tls=None, headers=(), source="127.0.0.1"):
+def status(port, path, tls=None, headers=(), source="127.0.0.1", host="127.0.0.1"):
     """None if the connection is rejected. `headers` are pairs, so a name can be repeated."""
     options = {"timeout": 30, "source_address": (source, 0)} | ({"context": tls} if tls else {})
     connect = http.client.HTTPSConnection if tls else http.client.HTTPConnection
-    with contextlib.closing(connect("127.0.0.1", port, **options)) as connection:
+    with contextlib.closing(connect(host, port, **options)) as connection:
         try:
             connection.putrequest("GET", path)
             for header in headers:
@@ -115,6 +116,26 @@ def test_other_sites_change_nothing_through_a_browser(lab):
     ).items():
         code, response = admin_command(server, name, method, SUPER | refused[0])
         assert code == 403 and "Cross-site" in response["error"], name
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_any_password_suffices_only_where_the_caller_could_be_a_client(lab, network):
+    listening, other = network.client.ip, f"{SECOND}100"
+    config = zk.with_http({"admin.serverAddress": "0.0.0.0", "clientPortAddress": listening})
+    server = lab.server(zk.OURS, config).start(wait=False)
+
+    def code(host, path=CHECK, credentials="any:password"):
+        header = ("Authorization", f"digest {credentials}")
+        return status(config["admin.serverPort"], path, headers=[header], source=host, host=host)
+
+    zk.wait_for("the server to serve", lambda: code(other, "/commands/monitor") == 200)
+    assert [code(host) for host in (listening, "127.0.0.1", other)] == [200, 200, 403]
+    assert code(other, "/commands/snapshot") == 403
+
+    server.stop()
+    server.flags += tree.FLAGS
+    server.start(wait=False)
+    zk.wait_for("a superuser's access", lambda: code(other, credentials="super:test") == 200)
 
 
 def test_refusals_cannot_flush_the_audit_log(lab):

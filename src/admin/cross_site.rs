@@ -3,7 +3,8 @@
 
 use std::net::IpAddr;
 
-use crate::admin::http::Request;
+use super::host::host_name;
+use super::http::Request;
 use crate::config::Config;
 
 /// Whether the request is a browser's, and comes neither from its user nor from our own pages.
@@ -18,8 +19,13 @@ pub(super) fn is_suspected(config: &Config, request: &Request) -> bool {
         None if is_browser(request) => page.and_then(|url| url.split('/').nth(2)) == Some(host),
         None => return false,
     };
-    // Over TLS, the browser has verified the hostname.
-    !(is_same_origin && (request.is_tls || is_own(config, host)))
+    !(is_same_origin && names_this_host(config, request))
+}
+
+/// Whether the request cannot result from DNS rebinding. A browser always sends `Host`, and over
+/// TLS it has verified that hostname.
+pub(super) fn names_this_host(config: &Config, request: &Request) -> bool {
+    request.is_tls || request.header("Host").is_none_or(|host| is_own(config, host))
 }
 
 /// The user agent alone does not tell: PowerShell and many monitors claim to be Mozilla too.
@@ -33,7 +39,13 @@ fn is_browser(request: &Request) -> bool {
 fn is_own(config: &Config, host: &str) -> bool {
     let name = host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or(host, |it| it.0);
     let members = config.quorum.servers.values().flat_map(|server| &server.addresses);
-    let mut known = members.map(|it| &*it.host).chain(["localhost", &*config.admin_server_address]);
+    let clients = config.client_address.iter().chain(&config.secure_client_address);
+    let host_name = host_name();
+    let mut known = members.map(|it| &*it.host).chain(clients.map(|it| &*it.host)).chain([
+        "localhost",
+        &host_name,
+        &config.admin_server_address,
+    ]);
     name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         || known.any(|known| known.eq_ignore_ascii_case(name))
 }
