@@ -93,6 +93,14 @@ impl Replica {
             has_oracle: self.membership.oracle().is_some(),
             voted_epoch: self.election.voted_for().map_or(0, |(epoch, _)| epoch),
         };
+        // Sessions that a restore has ended here may be alive under a leader that was not restored.
+        // A DIFF would keep the marks, and this server would close those sessions if it led later.
+        if let Role::Following(following) = &self.role
+            && self.recovery.condition_of(following.leader) != Some(Condition::New)
+            && cx.db.tree.ended_sessions().next().is_some()
+        {
+            self.sync.require_snapshot();
+        }
         let log = self.log_state();
         match &mut self.role {
             Role::Following(f) if f.link == link => {

@@ -26,6 +26,7 @@
 mod bounds;
 mod canary;
 mod checks;
+mod cleanup;
 mod clients;
 mod commits;
 mod coverage;

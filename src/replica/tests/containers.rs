@@ -40,3 +40,20 @@ fn a_long_scan_continues_a_millisecond_later() {
     bench.wait(1);
     assert!(bench.has_logged(1));
 }
+
+/// ZOOKEEPER-5129.
+#[test]
+fn a_znode_that_an_uncommitted_write_has_put_in_a_containers_place_stays() {
+    let mut bench = with_containers(2, 10_000);
+    bench.wait(59_000);
+    let session = bench.open_session();
+    let mut delete = Vec::new();
+    delete.put_str("/0");
+    delete.put_i32(-1);
+    bench.request(session, 1, code::DELETE, delete);
+    bench.request(session, 2, code::CREATE, create_request("/0", 0));
+    bench.wait(1_000);
+    bench.log_done();
+    assert_eq!(bench.replies(), [(1, 0), (2, 0)]);
+    assert!(bench.has_znode("/0") && !bench.has_znode("/1"));
+}

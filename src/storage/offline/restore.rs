@@ -74,6 +74,8 @@ impl DataDir<'_> {
         let target = Target::of(tree);
         // The source's membership must not reach clients. A member publishes its own at startup.
         tree.init_config("", 0, 0, &mut |_| {});
+        // A client that resumed its session would not learn that its locks have reverted.
+        tree.end_sessions();
         if !restore.is_member {
             // No election will move the zxids past those that clients have seen.
             epoch_floor::record(disk, layout, floor);

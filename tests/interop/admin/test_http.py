@@ -214,7 +214,9 @@ def test_restore(lab, kind, writer):
     """A snapshot from one implementation is restored into a running server of the other."""
     kinds = (zk.JAVA, kind) if writer == zk.JAVA else (kind, zk.JAVA)
     first, second = (lab.server(k, zk.with_http() | tree.CONFIG, tree.FLAGS).start() for k in kinds)
-    clients = tree.write(first)
+    # Java would keep the restored sessions, and IronKeeper ends them.
+    for client in tree.write(first):
+        client.end()
     wait_for_http(first)
     status, headers, snapshot = first.http("/commands/snapshot", headers=SUPER)
     assert (status, headers["Content-Type"]) == (200, "application/octet-stream")
@@ -239,7 +241,7 @@ def test_restore(lab, kind, writer):
     second.kill()
     second.start()
     assert any(line.startswith("/after ") for line in tree.dump(second))
-    del before, clients
+    del before
 
 
 def test_restoring_an_invalid_snapshot_changes_nothing(lab, kind):

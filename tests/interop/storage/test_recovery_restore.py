@@ -55,6 +55,8 @@ def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
         write([server], "undone", 30)
         new_client, seen = tree.client(server), last_zxid(server)
         assert upload(server, snapshot) == 200
+    # Its session follows the transactions that close the restored ones.
+    tree.client(server).end()
     if restart_as:
         server.kill()
         server.become(restart_as).start()
@@ -63,7 +65,7 @@ def test_clients_return_to_a_restored_standalone_server(standalone, restart_as):
         for client in (old_client, new_client):
             client.password = java_password(client.session)
     assert last_zxid(server) > seen
-    assert reconnect(server, old_client, seen) == old_client.session
+    assert reconnect(server, old_client, seen) == 0
     assert reconnect(server, new_client, seen) == 0
     paths += write([server], "after")
     # The other implementation replays the log that follows the restored snapshot.
@@ -119,7 +121,7 @@ def test_a_standalone_server_rejects_a_zxid_out_of_range(standalone):
         assert paths_on(standalone) == set(paths)
     corruption.wait_logged(standalone, "Snapshot zxid out of range")
     assert upload(standalone, with_last_zxid(snapshot, highest)) == 200
-    assert last_zxid(standalone) == highest
+    assert highest <= last_zxid(standalone) < highest + 100
     write([standalone], "after")
 
 
