@@ -25,7 +25,7 @@ if [ ! -e "$ZOOCFG" ]; then
   echo "Configuration file not found: $ZOOCFG. Using the directories in the arguments" >&2
   exec "$IRONKEEPER" purge "$@"
 fi
-ZOODATADIR="$(setting dataDir)"
+ZOODATADIR="$(setting dataDir)" || exit 1
 if [ -z "$ZOODATADIR" ]; then
   echo "Unable to determine dataDir from $ZOOCFG" >&2
   exit 1

@@ -370,7 +370,7 @@ lack() { # CFG
   if ! asked="$(ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" \
     secureClientPort client.portUnification sslQuorum portUnification \
     admin.portUnification admin.forceHttps 2> /dev/null)" ||
-    [ "$(ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" dataDir 2> /dev/null)" = "<user-state>" ]; then
+    ! ZOO_ENV_SOURCED=1 "$IRONKEEPER" setting "$1" autocreateInTmp > /dev/null 2>&1; then
     echo "is older than these scripts"
   elif { grep -qE '^(true|[0-9])' <<< "$asked" ||
     grep -qE '^\s*metricsProvider\.httpsPort[ =:]+[0-9]' "$1"; } &&

@@ -107,7 +107,7 @@ initialize() {
   fi
   build_ironkeeper "$ZOOCFG"
   local datadir datalogdir
-  datadir="$(setting dataDir)"
+  datadir="$(setting dataDir)" || exit 1
   datalogdir="$(setting dataLogDir)"
   if [ -z "$datadir" ]; then
     echo "Unable to determine dataDir from $ZOOCFG"

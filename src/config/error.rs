@@ -1,7 +1,6 @@
 //! What is wrong with a configuration, and what is merely worth saying about it.
 
 use std::fmt;
-use std::path::PathBuf;
 
 /// Java's exit code for a wrong command line or configuration.
 const INVALID_INVOCATION: u8 = 2;
@@ -73,41 +72,6 @@ impl fmt::Display for ConfigError {
 }
 
 impl std::error::Error for ConfigError {}
-
-/// Why `dataDir=<user-state>` stands for no directory. `own` is the caller's, which has no data.
-#[derive(Debug, PartialEq, Eq)]
-pub enum UserStateError {
-    NoHome,
-    Misplaced { found: PathBuf, own: PathBuf },
-    OtherUser { found: PathBuf, own: PathBuf },
-}
-
-impl fmt::Display for UserStateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoHome => {
-                f.write_str("No home directory for dataDir=<user-state>. Set dataDir to a path")
-            }
-            Self::Misplaced { found, own } => write!(
-                f,
-                "Data outside version-2: the server would ignore the files in {}. Create \
-                 {}/version-2, and move them into it, unless you want an empty server",
-                found.display(),
-                own.display()
-            ),
-            Self::OtherUser { found, own } => write!(
-                f,
-                "Data of another user: {found} may have this server's data, but for you \
-                 dataDir=<user-state> is {own}, which has none. Run this as that user, or set \
-                 dataDir={found}. For a new, empty server, run: mkdir -p {own}/version-2",
-                found = found.display(),
-                own = own.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for UserStateError {}
 
 /// How loud a note is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -196,3 +196,12 @@ fn unescape(part: &str) -> Option<String> {
     }
     Some(String::from_utf16_lossy(&units))
 }
+
+/// Escapes for a properties file: all but printable ASCII, and the `special` characters.
+pub(crate) fn escape(text: &str, special: &str) -> String {
+    let unit = |unit: u16| match u8::try_from(unit).map(char::from) {
+        Ok(c @ ' '..='~') if c != '\\' && !special.contains(c) => c.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(unit).collect()
+}

@@ -17,14 +17,14 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     examples: &["ironkeeper install /opt/zookeeper"],
     description: "\
 Installs the program, launch scripts, sample configuration, systemd unit, manual,
-man page and shell completions in DIRECTORY, which is created if necessary. An
-existing conf/zoo.cfg is kept. The other files are replaced, which is safe while
-a server is running. Pages that the manual no longer has are deleted.",
+man page and shell completions in DIRECTORY, which is created if necessary. It
+writes no conf/zoo.cfg. Its own files are replaced, which is safe while a server
+is running. Pages that the manual no longer has are deleted.",
     options: &[Opt::value(
         "",
         "adopt",
         "JAVA_DIR",
-        "use the configuration and log directory of this Java installation, and no default one",
+        "use the configuration and log directory of this Java installation",
     )],
     run: execute,
     ..Subcommand::DEFAULT
@@ -56,6 +56,9 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
                 out!("To run a new server as a service: {directory}/docs/guide/set-up.md");
                 out!("To upgrade a server: {directory}/docs/reference/upgrading.md");
             } else {
+                out!(
+                    "To configure a server: copy conf/zoo_sample.cfg to conf/zoo.cfg, and edit it"
+                );
                 out!("To start a server: {directory}/bin/zkServer.sh start");
             }
             out!("Manual: {directory}/docs/README.md");

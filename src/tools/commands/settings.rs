@@ -9,7 +9,7 @@ use crate::cli::err;
 use crate::cli::program::{Arguments, CONFIG, Grammar, JSON, Subcommand, UsageError};
 use crate::config::{is_slip, table};
 use crate::tools::console::stdout::print;
-use crate::tools::host::{data_dirs, environment};
+use crate::tools::host::environment;
 
 pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "setting",
@@ -45,7 +45,7 @@ fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     let config = environment::load(&arguments.jvm_options_and(file)).config;
     // The scripts act on the directories that this prints.
     if keys.iter().any(|key| key == "dataDir" || key == "dataLogDir")
-        && let Err(error) = data_dirs::check_user_state(&config)
+        && let Some(error) = &config.refused_data_dir
     {
         err!("{error}");
         return Ok(ExitCode::FAILURE);

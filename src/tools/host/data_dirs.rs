@@ -8,7 +8,7 @@ use std::{fmt, fs, io};
 
 use super::owner::{Owner, Resolved, Sharing, Writer, effective_uid};
 use super::processes;
-use crate::config::{Config, UserStateError, load};
+use crate::config::Config;
 use crate::server::boot::{self, StorageSettings};
 use crate::server::run_marker;
 use crate::storage::Layout;
@@ -20,9 +20,6 @@ pub enum DataDirError {
     Ambiguous { here: PathBuf, other: PathBuf },
     Unconfirmed { dir: PathBuf, uid: u32 },
     TwoOwners(u32, u32),
-    UserState(UserStateError),
-    OtherServer { server: processes::Process, own: PathBuf },
-    SeveralUsers { own: PathBuf, other: PathBuf },
     Io(io::Error),
 }
 
@@ -59,21 +56,6 @@ impl fmt::Display for DataDirError {
                 "dataDir belongs to UID {one}, but dataLogDir to UID {other}. Run this command as \
                  the server's user"
             ),
-            Self::UserState(error) => error.fmt(f),
-            Self::OtherServer { server, own } => write!(
-                f,
-                "Ambiguous data directory: for you dataDir=<user-state> is {}, but {server} runs \
-                 this configuration with another directory. Run this as that server's user, or \
-                 set dataDir to its directory",
-                own.display()
-            ),
-            Self::SeveralUsers { own, other } => write!(
-                f,
-                "Ambiguous data directory: dataDir=<user-state> may mean {} or {}. Run this as \
-                 the server's user, or set dataDir to its directory",
-                own.display(),
-                other.display()
-            ),
             Self::Io(error) => write!(f, "Unable to access the data directory: {error}"),
         }
     }
@@ -106,20 +88,6 @@ pub fn check_working_directory(config: &Config) -> Result<(), DataDirError> {
         (here, Some(other)) if here != other => Err(DataDirError::Ambiguous { here, other }),
         _ => Ok(()),
     }
-}
-
-/// `dataDir=<user-state>` depends on the caller's home directory, which may not be the server's.
-pub fn check_user_state(config: &Config) -> Result<(), DataDirError> {
-    if !config.is_user_state {
-        return Ok(());
-    }
-    let snapshots = boot::storage_settings(config).layout.snap_dir();
-    if processes::working_on(&snapshots, &processes::pid_file(config)).is_none()
-        && let Some(server) = processes::started_with(Path::new(&config.config_path))
-    {
-        return Err(DataDirError::OtherServer { server, own: config.data_dir.clone() });
-    }
-    load::user_state().map(drop).map_err(DataDirError::UserState)
 }
 
 /// The one user that owns the snapshots and the logs, unless that is root.
@@ -170,12 +138,6 @@ pub struct DataDirs {
 impl DataDirs {
     pub fn open(config: &Config) -> Result<Self, DataDirError> {
         check_working_directory(config)?;
-        check_user_state(config)?;
-        if config.is_user_state
-            && let Some(other) = load::data_of_another_user(&config.data_dir)
-        {
-            return Err(DataDirError::SeveralUsers { own: config.data_dir.clone(), other });
-        }
         let storage = boot::storage_settings(config);
         let layout = &storage.layout;
         let dirs = [Resolved::new(&layout.data_dir)?, Resolved::new(&layout.data_log_dir)?];

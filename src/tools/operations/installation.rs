@@ -90,8 +90,6 @@ const PAGES: &[(&str, &str)] = files! {
 /// Pages in `docs/reference` that an upgrade deletes. They are listed, because any other file
 /// there may be the operator's.
 const RETIRED_PAGES: &[&str] = &["debian-migration.md", "ensemble-id.md", "removing-java.md"];
-/// Belongs to the operator, and is never overwritten.
-const CONFIG: (&str, &str) = ("conf/zoo.cfg", include_str!("../../../conf/zoo.cfg"));
 
 /// The man page and the completions describe `commands`.
 pub fn install(directory: &Path, commands: &[&Subcommand]) -> io::Result<()> {
@@ -119,13 +117,7 @@ pub fn install(directory: &Path, commands: &[&Subcommand]) -> io::Result<()> {
     let completion = directory.join("share/bash-completion/completions/ironkeeper");
     write_text(&completion, &reference::bash_completion(commands))?;
     let completion = directory.join("share/zsh/vendor-completions/_ironkeeper");
-    write_text(&completion, &reference::zsh_completion(commands))?;
-    let config = directory.join(CONFIG.0);
-    // It may be a link into a data directory that is not mounted.
-    if !is_adopted && config.symlink_metadata().is_err() {
-        write_text(&config, CONFIG.1)?;
-    }
-    Ok(())
+    write_text(&completion, &reference::zsh_completion(commands))
 }
 
 /// The script that forwarders and drop-ins call. It works with the other files of 0.4.0 and later.

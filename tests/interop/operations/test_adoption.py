@@ -82,8 +82,7 @@ def test_an_adopted_installation_is_checked_as_the_service_user(home):
     (home / "data").mkdir()
     os.chown(home / "data", NOBODY, NOBODY)
     run("install", home / "new")
-    no_server = {"IRONKEEPER": "/bin/true", "ZOOPIDFILE": str(home / "pid")}
-    assert "unchanged default configuration" in script("start-foreground", **no_server)
+    assert "To create it, copy" in script("start-foreground")
     assert "Cannot write to log directory" in script("check", ZOOCFGDIR=str(config.parent))
     run("install", "--adopt", home / "data", home / "new", code=1)
     run("install", "--adopt", home / "java", home / "new")

@@ -136,7 +136,6 @@ def test_every_command_with_a_failed_member(lab, network, fault, role):
     check("member", "promote", 2, *options)
     home = lab.directory / "new"
     run("install", home)
-    (home / "conf/zoo.cfg").unlink(missing_ok=True)
     join = [home / "bin/ironkeeper", "member", "join", "--dry-run", "--observer"]
     join += ["--address", network.client.ip, f"dataDir={home}/data", *options, *NEVER]
     subprocess.run(list(map(str, join)), check=True, timeout=180)
@@ -350,7 +349,7 @@ def test_an_oversized_put_is_refused(lab):
 def test_a_backup_is_verified_without_a_configuration(lab, monkeypatch):
     cluster, backup = Cluster(lab, [zk.OURS]).start(), lab.directory / "backup"
     cluster.run("backup", backup)
-    # In a checkout, the program would find conf/zoo.cfg.
+    # In a checkout, the program could find conf/zoo.cfg.
     monkeypatch.setenv("IRONKEEPER_BIN", str(shutil.copy(zk.binary(), lab.directory)))
     profile = {"IRONKEEPER_SERVER": cluster[1].address, "ZOOCFGDIR": str(cluster[1].directory)}
     for env in ({}, profile):

@@ -371,37 +371,3 @@ def test_install_does_not_advise_root_to_start_a_server_by_hand(lab):
     directory = lab.directory / "new"
     advice = subprocess.check_output([zk.binary(), "install", directory], text=True)
     assert "zkServer.sh start" not in advice and f"{directory}/docs/guide/set-up.md" in advice
-
-
-def test_the_supplied_configuration_does_not_hide_the_data_of_another_user(lab):
-    if os.geteuid() != 0:
-        unavailable("root is required")
-    home = lab.directory / "installed"
-    run("install", home)
-    mounts = """mount --bind "$0" /mnt; cd /mnt; mount --bind home /home; mount --bind tmp /tmp
-        mount -t tmpfs tmpfs /root; HOME=/home/admin exec "$@"
-    """
-    own, users = "home/admin/.local/state/ironkeeper", "home/user/.local/state/ironkeeper"
-    for name in ["home/admin", "tmp"]:
-        (home / name).mkdir(parents=True)
-    shutil.copytree(GOLDEN, home / "backup/version-2")
-
-    def refusal(*words):
-        # A server that starts by mistake gets no port of the host, and exits with the namespace.
-        isolated = ["unshare", "--net", "--pid", "--fork", "--mount-proc"]
-        command = [*isolated, "sh", "-ec", mounts, home, *words]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        assert done.returncode != 0, done
-        return done.stdout + done.stderr
-
-    restore_backup = ["bin/ironkeeper", "restore", "backup"]
-    for data in ["tmp/zookeeper", users]:
-        shutil.copytree(GOLDEN, home / data / "version-2")
-        give(home / data)
-        for words in [["bin/zkServer.sh", "start"], ["bin/zkServer.sh", "check"], restore_backup]:
-            assert f"Data of another user: /{data} " in refusal(*words)
-        assert not (home / own).exists()
-        (home / own / "version-2").mkdir(parents=True)
-        assert f"may mean /{own} or /{data}." in refusal(*restore_backup)
-        shutil.rmtree(home / own)
-        shutil.rmtree(home / data)

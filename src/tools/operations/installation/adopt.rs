@@ -5,7 +5,7 @@ use std::os::unix::fs as unix;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::CONFIG;
+use super::TEXTS;
 use super::launcher::{self, Launcher};
 use crate::cli::{err, out};
 use crate::config::Config;
@@ -84,12 +84,14 @@ fn locate(java: &Path) -> io::Result<(PathBuf, PathBuf)> {
     Ok((java, config_dir))
 }
 
-/// Fails if the installation has a configuration that is not the default one.
+/// Fails if the installation's `conf` has a file that `install` has not written.
 pub fn check_unconfigured(directory: &Path) -> io::Result<()> {
     let default_dir = directory.join("conf");
-    let is_default =
-        fs::read(directory.join(CONFIG.0)).is_ok_and(|content| content == CONFIG.1.as_bytes());
-    if default_dir.exists() && !is_default {
+    let is_supplied =
+        |path: &Path| TEXTS.iter().any(|(name, _)| directory.join(name).starts_with(path));
+    if default_dir.exists()
+        && fs::read_dir(&default_dir)?.flatten().any(|it| !is_supplied(&it.path()))
+    {
         let dir = default_dir.display();
         return Err(io::Error::other(format!(
             "{dir} has its own configuration. Move it away first"
