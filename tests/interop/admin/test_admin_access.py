@@ -213,7 +213,7 @@ def test_restore_bounds_fields_and_survives_extreme_values(lab, ours):
         assert upload(session=(long, number), stat=stat) == 200
         client = tree.client(server)
         tree.must(client, wire.SET_DATA, string("/a") + wire.buffer(b"x") + i32(-1))
-        tree.must(client, wire.CREATE, create("/a/b", flags=2))
+        tree.must(client, wire.CREATE, create("/a/b", flags=3))
         assert [admin_command(server, command)[0] for command in ("dump", "mntr")] == [200, 200]
         assert server.http(SNAPSHOT, headers=SUPER)[0] == 200
 
