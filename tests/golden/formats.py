@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import wire
-from harness import javatools, releases, tree, zk
+from harness import admin_server, javatools, releases, tree, zk
 from harness.ensembles import put, synced
 from harness.operator_commands import Cluster
 from harness.reconfig import reconfigure
@@ -14,6 +14,7 @@ from harness.reconfig import reconfigure
 FLAGS = ["-Dzookeeper.extendedTypesEnabled=true", "-Dzookeeper.preAllocSize=1"]
 FIRST_WITH_BACKUPS = 2
 FIRST_WITH_FINAL_SNAPSHOT = 6
+FIRST_WITH_CONTINUED_LOG = 12
 
 
 def record(directory: Path) -> None:
@@ -29,6 +30,8 @@ def record(directory: Path) -> None:
             member(lab, release, recorded)
             if release.format >= FIRST_WITH_FINAL_SNAPSHOT:
                 stopped(lab, release, recorded)
+            if release.format >= FIRST_WITH_CONTINUED_LOG:
+                continued(lab, release, recorded)
             shutil.copytree(recorded, target)
 
 
@@ -73,6 +76,18 @@ def stopped(lab: zk.Lab, release: releases.Release, target: Path) -> None:
     server.program = releases.binary(release.commit)
     write(server.start(), "/first")
     stop_and_keep(server, server.stop, target / "stopped")
+
+
+def continued(lab: zk.Lab, release: releases.Release, target: Path) -> None:
+    """A standalone server whose only log goes on after an operator's snapshot."""
+    config = {"admin.enableServer": "true", "admin.serverPort": zk.free_port()}
+    server = lab.server(zk.OURS, config, [*FLAGS, tree.SUPER])
+    server.program = releases.binary(release.commit)
+    write(server.start(), "/first")
+    admin_server.wait_for_http(server)
+    assert server.http("/commands/snapshot", headers=admin_server.SUPER)[0] == 200
+    write(server, "/second")
+    stop_and_keep(server, server.kill, target / "continued")
 
 
 def member(lab: zk.Lab, release: releases.Release, target: Path) -> None:

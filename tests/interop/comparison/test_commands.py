@@ -25,13 +25,7 @@ from harness.production.site import SECURITY
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600), pytest.mark.usefixtures("only_ours")]
 
 # Patterns of the intended differences from a release: corrections, and breaks in the changelog.
-CORRECTED = {
-    "0.10.0": [
-        # They described sessionSecretFile, which is refused. The changelog has the step.
-        "*member list *: no longer has the JSON key .members*.old_session_passwords",
-        "*member list *: no longer has the JSON key .members*.session_secrets",
-    ],
-}
+CORRECTED = {}
 RUNS = 3
 COMMANDS = Path(__file__).with_name("commands.txt")
 GUIDE = "conf/docs/guide"

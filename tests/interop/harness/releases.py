@@ -38,6 +38,7 @@ RELEASES = (
     Release("e709f87", "0.8.0", format=9),
     Release("7346922", "0.9.0", format=10),
     Release("bd78c1c", "0.10.0", format=11),
+    Release("51dd86b", "0.11.0", format=12),
 )
 LAST = RELEASES[-1].commit
 # The commit of the last release with each version.

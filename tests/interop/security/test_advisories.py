@@ -88,6 +88,7 @@ def test_authorization_id_gives_no_identity(lab):
     tree.must(client, wire.GET_DATA, string("/eve@OTHER") + flag(False))
 
 
+@pytest.mark.long
 def test_malformed_quota_nodes(lab):
     """They are refused, but those that an earlier release has stored do no harm."""
     server = lab.server(zk.OURS, {"enforceQuota": "true"})
