@@ -16,10 +16,11 @@ from harness import manual, releases, zk
 from harness.certificates import CertificateAuthority
 
 pytestmark = pytest.mark.timeout(1800)
-INSTALL = (
+INSTALL_WITHOUT_CHOICE = (
     "helm install zk conf/kubernetes --wait "
     f"--set fullnameOverride=zk,image.repository={IMAGE},image.tag=latest"
 )
+INSTALL = f"{INSTALL_WITHOUT_CHOICE},networkPolicy.allowExternal=true"
 UPGRADE = "helm upgrade zk conf/kubernetes --reuse-values --wait"
 PAGE = "conf/docs/reference/kubernetes.md"
 BITNAMI = HERE / "bitnami"
@@ -94,6 +95,20 @@ class Release:
         )
         self.shell(f"kubectl create -f - <<'END'\n{text}\nEND")
 
+    def define(self, group, kind, plural, scope="Namespaced"):
+        """Adds a custom resource, in version v1, that accepts any fields."""
+        schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+        version = {"name": "v1", "served": True, "storage": True}
+        definition = {
+            "group": group,
+            "scope": scope,
+            "names": {"kind": kind, "plural": plural},
+            "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
+        }
+        name = f"{plural}.{group}"
+        self.create("apiextensions.k8s.io/v1", "CustomResourceDefinition", name, definition)
+        self.shell(f"kubectl wait crd/{name} --for=condition=Established")
+
     def create_claim(self, name):
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         self.create("v1", "PersistentVolumeClaim", name, spec)
@@ -157,7 +172,7 @@ def test_scaling_upgrade_and_failures_under_load(release):
     secret = release.get("secrets/zk-superuser")["data"]
     writer, uids = release.writer(), release.uids()
     release.shell("kubectl wait pdb/zk --for=jsonpath={.status.disruptionsAllowed}=1")
-    release.manual("Scale")
+    release.manual("Network policy", "Scale")
     writer.progress()
     assert release.uids() == uids
 
@@ -231,15 +246,7 @@ def test_tls_sasl_and_metrics(release, tmp_path):
         --from-literal='server-password=a,b"\b' \
         --from-literal=quorum-{learner,server}-password=q"""
     )
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    definition = {
-        "group": "monitoring.coreos.com",
-        "scope": "Namespaced",
-        "names": {"kind": "ServiceMonitor", "plural": "servicemonitors"},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
-    }
-    name = "servicemonitors.monitoring.coreos.com"
-    release.create("apiextensions.k8s.io/v1", "CustomResourceDefinition", name, definition)
+    release.define("monitoring.coreos.com", "ServiceMonitor", "servicemonitors")
     release.create_claim("backups")
     release.shell(f"{INSTALL} -f tests/docker/secure.yml --set replicaCount=2")
     for count in (3, 2):
@@ -422,6 +429,32 @@ def test_a_removed_pod_joins_again_only_if_it_is_created_again(release):
     release.node.restarted.remove("zk-2")
 
 
+def test_the_owner_of_a_namespace_gets_the_policy_beside_those_of_other_kinds(release):
+    def policy():
+        return release.shell("kubectl get networkpolicy zk-quorum -o jsonpath={.spec}")
+
+    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]
+    release.shell(f"""kubectl create role owner --verb=get --resource=pods
+        kubectl patch role owner -p '{json.dumps({"rules": rules})}'
+        kubectl create rolebinding owner --role=owner --user=owner""")
+    options = "--kube-as-user=owner --wait=hookOnly --no-hooks"
+    release.node.pending = {(release.namespace, name) for name in release.names}
+    try:
+        release.define("projectcalico.org", "GlobalNetworkPolicy", "globalpolicies", "Cluster")
+        release.define("cilium.io", "CiliumNetworkPolicy", "ciliumnetworkpolicies")
+        release.shell(f"{INSTALL},networkPolicy.allowExternal=false {options}")
+        installed = policy()
+        assert "zk-client" in installed
+        web = {"endpointSelector": {"matchLabels": {"app": "web"}}, "ingress": []}
+        release.create("cilium.io/v1", "CiliumNetworkPolicy", "web", web)
+        release.create("networking.k8s.io/v1", "NetworkPolicy", "deny", {"podSelector": {}})
+        release.shell(f"{UPGRADE} {options}")
+        assert policy() == installed
+    finally:
+        kinds = "globalpolicies.projectcalico.org ciliumnetworkpolicies.cilium.io"
+        release.shell(f"kubectl delete crd --ignore-not-found {kinds}")
+
+
 @pytest.fixture
 def released_chart(tmp_path, version):
     """A release's chart. The image's tag `released` has that release's program and scripts."""
@@ -446,11 +479,17 @@ def test_upgrade_from_the_release_and_back_under_load(released_chart, release, v
     # The whole line, since the version number stays the same until the next release is prepared.
     # The lines then differ in that the release is built without TLS.
     released = run(releases.binary(releases.COMMITS[version]), "--version").strip()
-    install = INSTALL.replace("conf/kubernetes", str(released_chart))
+    install = INSTALL_WITHOUT_CHOICE.replace("conf/kubernetes", str(released_chart))
     release.shell(f"{install} --set image.tag=released")
     writer = release.writer()
     assert all(runs_the_release())
-    release.shell(f"{UPGRADE} --set image.tag=latest")
+    state = "kubectl get networkpolicy,configmap,job -o yaml; helm history zk"
+    before = release.shell(state)
+    upgrade = f"{UPGRADE} --set image.tag=latest"
+    assert "allowExternal must be true or false" in release.shell(upgrade, check=False)
+    assert release.shell(state) == before
+    choice = "networkPolicy.allowExternal=true,networkPolicy.ignoreOtherKinds=null"
+    assert "Warning" not in release.shell(f"{upgrade},{choice}")
     assert not any(runs_the_release())
     release.shell("helm rollback zk 1 --wait")
     assert all(runs_the_release())
@@ -484,7 +523,8 @@ def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, 
 
     release.names = [f"zk-zookeeper-{index}" for index in range(count)]
     depend_on(f"{{name: zookeeper, version: 1.0.0, repository: file://{BITNAMI}}}")
-    (tmp_path / "values.yaml").write_text(f"zookeeper: {{replicaCount: {count}, heapSize: 512}}")
+    values = {"replicaCount": count, "heapSize": 512, "networkPolicy": {"allowExternal": True}}
+    (tmp_path / "values.yaml").write_text(json.dumps({"zookeeper": values}))
     release.shell(
         f"helm install zk {tmp_path} --wait {options} --set zookeeper.javaImage={java_image}"
     )
@@ -494,7 +534,7 @@ def test_a_parent_chart_replaces_bitnamis(java_image, release, tmp_path, count, 
     [dependency] = re.findall("`({name: .*})`", (zk.REPO / PAGE).read_text())
     dependency = dependency.replace("CHECKOUT", str(zk.REPO))
     depend_on(dependency.replace("alias: zookeeper, ", ""))
-    assert_refused(f"--set ironkeeper.replicaCount={count}")
+    assert_refused(f"--set ironkeeper.replicaCount={count},ironkeeper.networkPolicy.enabled=false")
     depend_on(dependency)
     assert_refused("--set zookeeper.replicaCount=2")
     release.manual(

@@ -10,7 +10,8 @@ auth.quorum.enabled auth.quorum.learnerUser auth.quorum.serverUsers auth.quorum.
 tls.client.enabled tls.client.auth tls.client.existingSecret tls.quorum.enabled tls.quorum.existingSecret
 service.type service.clusterIP service.loadBalancerIP service.loadBalancerSourceRanges
 service.ports.client service.ports.tls service.nodePorts service.disableBaseClientPort service.annotations
-networkPolicy.enabled networkPolicy.extraMembers networkPolicy.ignoreOtherKinds
+networkPolicy.enabled networkPolicy.allowExternal networkPolicy.extraMembers networkPolicy.extraIngress
+networkPolicy.ingressNSMatchLabels networkPolicy.ingressNSPodMatchLabels
 containerPorts.client containerPorts.tls containerPorts.follower containerPorts.election
 persistence.enabled persistence.storageClass persistence.accessModes persistence.size
 persistence.annotations persistence.labels persistence.dataLogDir.size

@@ -34,7 +34,8 @@
 {{- end }}
 {{- /* The values of a disabled policy have no effect. */}}
 {{- $policy := $values.networkPolicy | default dict }}
-{{- $policy = ternary dict $policy (eq (toString $policy.enabled) "false") }}
+{{- $hasPolicy := ne (toString $policy.enabled) "false" }}
+{{- $policy = ternary $policy dict $hasPolicy }}
 {{- range $name, $isSet := dict
   "allowAnonymousLogin=false" (eq (toString $values.allowAnonymousLogin) "false")
   "auth.enabled" $values.auth.enabled
@@ -44,7 +45,6 @@
   "extraDeploy" $values.extraDeploy
   "image.digest" $values.image.digest
   "namespaceOverride" $values.namespaceOverride
-  "networkPolicy.allowExternal=false" (eq (toString $policy.allowExternal) "false")
   "networkPolicy.allowExternalEgress=false" (eq (toString $policy.allowExternalEgress) "false")
   "persistence.enabled=false" (eq (toString $values.persistence.enabled) "false")
   "persistence.existingClaim" $values.persistence.existingClaim
@@ -60,4 +60,14 @@
 {{- if $isSet }}
 {{- fail (printf "Bitnami's value %s is not supported. See values.yaml" $name) }}
 {{- end }}
+{{- end }}
+{{- /* Policies add up, so either default would be wrong: true reopens what others close, and false cuts clients off. */}}
+{{- if and $hasPolicy (not (has (toString $policy.allowExternal) (list "true" "false"))) }}
+{{- fail (list
+  "networkPolicy.allowExternal must be true or false. The chart's NetworkPolicy closes the quorum ports, and must know which clients to admit:"
+  "  --set networkPolicy.allowExternal=true   admits every client, even one that another policy, such as a default deny, keeps out."
+  (printf "  --set networkPolicy.allowExternal=false  admits this release's pods, pods in this namespace with the label %s-client=true," (include "ironkeeper.fullname" .))
+  "      and the sources in networkPolicy.ingressNSMatchLabels and networkPolicy.extraIngress. Other clients, and Prometheus, need a policy that admits them."
+  "Choose false if policies of your own already decide who reaches the servers."
+  | join "\n") }}
 {{- end }}

@@ -1,7 +1,19 @@
 {{- /* The quorum and election ports have no authentication by default, and a learner is sent all data. */}}
 {{- $policy := .Values.networkPolicy | default dict }}
-{{- $others := or (include "ironkeeper.otherPolicies" .) (include "ironkeeper.policiesOfOtherKinds" .) }}
-{{- if and (ne (toString $policy.enabled) "false") (not $others) -}}
+{{- if ne (toString $policy.enabled) "false" }}
+{{- /* A rule without sources admits all. The release's own pods have the first rule. */}}
+{{- $clients := list }}
+{{- if ne (toString $policy.allowExternal) "true" }}
+{{- $label := dict (print (include "ironkeeper.fullname" .) "-client") "true" }}
+{{- $clients = list (dict "podSelector" (dict "matchLabels" $label)) }}
+{{- with $policy.ingressNSMatchLabels }}
+{{- $source := dict "namespaceSelector" (include "ironkeeper.selector" . | fromJson) }}
+{{- with $policy.ingressNSPodMatchLabels }}
+{{- $_ := set $source "podSelector" (include "ironkeeper.selector" . | fromJson) }}
+{{- end }}
+{{- $clients = append $clients $source }}
+{{- end }}
+{{- end -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -27,9 +39,24 @@ spec:
         {{- if .Values.metrics.enabled }}
         - port: {{ int .Values.metrics.containerPort }}
         {{- end }}
+      {{- with $clients }}
+      from: {{ toJson . }}
+      {{- end }}
     - ports:
         - {port: 1, endPort: 2887}
         - {port: 2889, endPort: 3887}
         - {port: 3889, endPort: 65535}
         - protocol: UDP
+      {{- with $clients }}
+      from: {{ toJson . }}
+      {{- end }}
+    {{- with $policy.extraIngress }}
+    {{- /* As in Bitnami's chart, the rules are a template, and may be one string. */}}
+    {{- range tpl (ternary . (toYaml .) (kindIs "string" .)) $ | fromYamlArray }}
+    {{- if not (and (kindIs "map" .) .ports) }}
+    {{- fail "networkPolicy.extraIngress must be a list of rules with ports, since a rule without any opens the quorum ports. List members in networkPolicy.extraMembers" }}
+    {{- end }}
+    - {{ toJson . }}
+    {{- end }}
+    {{- end }}
 {{- end }}

@@ -480,7 +480,8 @@ def test_only_the_leader_is_ready_before_dns_caches_have_expired(containers):
 
 
 def helm(command, *arguments):
-    return run(conda.install("helm", "kubernetes-helm") / "helm", command, CHART, *arguments)
+    program = conda.install("helm", "kubernetes-helm") / "helm"
+    return run(program, command, CHART, "--set", "networkPolicy.allowExternal=true", *arguments)
 
 
 def test_the_chart_passes_lint():
