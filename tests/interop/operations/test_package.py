@@ -18,6 +18,7 @@ REMEDY = "systemctl start zookeeper && dpkg --configure --pending"
 MISTYPED = "enforce.auth.enabled=ture"
 PURGE = "dpkg --purge ironkeeper\n"
 WAIT = "until zkServer.sh status; do sleep 0.1; done\n"
+WAIT_FOR_QUORUM = "until zkServer.sh status | grep -E 'leader|follower'; do sleep 0.1; done\n"
 CONFIG = "/etc/zookeeper/conf/zoo.cfg"
 # Presses Tab in an interactive bash, which loads the completion on demand, and runs the result.
 PRESS_TAB = r"""
@@ -194,6 +195,62 @@ def assert_a_refused_start_fails_the_upgrade(machine, config):
     assert "Mistyped security setting" in machine.run("journalctl -u zookeeper")
     machine.run(f"sed -i /{MISTYPED}/d {config}; {REMEDY}\n{WAIT}")
     assert "ok installed" in machine.run("dpkg --status ironkeeper")
+
+
+TWO_MEMBERS = f"""systemctl stop zookeeper; rm -r /var/lib/zookeeper/version-2
+printf '%s\\n' initLimit=10 syncLimit=5 admin.enableServer=false \\
+  server.1=127.0.0.1:2888:3888 server.2=127.0.0.2:2888:3888 >> {CONFIG}
+echo SERVER_JVMFLAGS=-Dreadonlymode.enabled=true > /etc/zookeeper/conf/java.env
+mkdir /srv/peer; sed 's|/var/lib/zookeeper|/srv/peer|; s/2181/2182/' {CONFIG} > /srv/peer/zoo.cfg
+echo 1 > /var/lib/zookeeper/myid; echo 2 > /srv/peer/myid
+systemd-run --unit peer ironkeeper server /srv/peer/zoo.cfg; systemctl start zookeeper
+{WAIT_FOR_QUORUM}"""
+UNPACK_WITH_SHORT_TIMEOUT = """dpkg --force-unsafe-io --unpack ironkeeper_*.deb
+sed -i 's/^rejoin_timeout=.*/rejoin_timeout=2/' /var/lib/dpkg/info/ironkeeper.postinst
+"""
+CONFIGURE = "dpkg --configure --pending"
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_an_upgrade_fails_until_a_member_that_served_has_rejoined(machine):
+    def assert_fails():
+        output = machine.run(f"! {CONFIGURE}")
+        assert "does not serve now" in output and remedy in output, output
+
+    remedy = f"systemctl restart zookeeper && {CONFIGURE}"
+    machine.run(INSTALL + TWO_MEMBERS)
+    before = main_pid(machine)
+    # Other ports take effect at the restart, and cut the member off.
+    machine.run(f"sed -i s/888/889/g {CONFIG}\n{UNPACK_WITH_SHORT_TIMEOUT}")
+    assert_fails()
+    restarted = main_pid(machine)
+    assert restarted != before
+    assert "Mode: read-only" in machine.run(WAIT)
+    assert_fails()
+    assert main_pid(machine) == restarted
+
+    machine.run(UNPACK_WITH_SHORT_TIMEOUT)
+    assert_fails()
+    assert main_pid(machine) != restarted
+    machine.run(f"systemctl stop zookeeper && {CONFIGURE}; systemctl start zookeeper")
+    # A server that did not serve before is not waited for.
+    assert "Waiting" not in machine.run(INSTALL)
+
+    machine.run(f"sed -i s/889/888/g {CONFIG}; systemctl restart zookeeper\n{WAIT_FOR_QUORUM}")
+    assert "Mode: read-only" not in machine.run(f"{INSTALL}zkServer.sh status")
+
+
+@pytest.mark.parametrize("size", [1], indirect=True)
+def test_an_upgrade_leaves_a_masked_unit_alone(machine):
+    machine.run(f"{INSTALL}systemctl mask zookeeper")
+    before = main_pid(machine)
+    machine.run(INSTALL)
+    assert (service(machine), main_pid(machine)) == ("masked active", before)
+    # As an older systemctl does for a masked unit, even if that is stopped.
+    old = '#!/bin/sh\n[ "$1" != try-restart ] && exec /bin/systemctl "$@"\n'
+    machine.write("/usr/local/bin/systemctl", old)
+    machine.run(f"chmod +x /usr/local/bin/systemctl; systemctl stop zookeeper; {INSTALL}")
+    assert service(machine) == "masked inactive"
 
 
 @pytest.mark.parametrize("size", [1], indirect=True)
