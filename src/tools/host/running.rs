@@ -207,6 +207,13 @@ impl Server {
         addresses.clone().count() > 0 && addresses.all(|it| self.process.has_port(it.port))
     }
 
+    /// Kafka's script writes no PID file, but redirects the output to this file with `-daemon`.
+    pub fn is_kafka_daemon(&self) -> bool {
+        self.setup.config.property("kafka.logs.dir").is_some()
+            && fs::read_link(self.process.file("fd/1"))
+                .is_ok_and(|it| it.ends_with("zookeeper.out"))
+    }
+
     /// Proof that a Java server's transaction log is not in `log_dir`.
     pub fn other_data(&self, log_dir: &Path) -> Option<OtherData> {
         let (open, id) = self.open_log.as_ref().filter(|_| self.is_java)?;

@@ -324,7 +324,6 @@ printf '%s\\n' initLimit=5 syncLimit=2 standaloneEnabled=false \\
 # Root's changes to the installation, by a part of the error.
 OBSTACLES = {
     "conf/java.env: Permission denied": "install -m 600 /dev/null conf/java.env",
-    "Cannot write PID file": "touch data/zookeeper_server.pid",
     "Port configured twice": SAME_PORTS,
 }
 
@@ -363,6 +362,20 @@ def test_check_knows_which_files_the_running_servers_restart_needs(installed):
         finally:
             server.terminate()
     assert checked.returncode == 0 and "Warning: Cannot write to log dir" in checked.stdout
+
+
+def test_check_fails_for_a_pid_file_only_if_the_server_is_known_to_write_it(installed):
+    home, zk_server = installed
+    pid_file = home / "data/zookeeper_server.pid"
+    pid_file.write_text("1")
+    checked = zk_server("check")
+    assert checked.returncode == 0 and "Warning: Cannot write PID file" in checked.stdout
+    pid_file.unlink()
+    zk_server("start", USER)
+    zk.wait_for("the server", lambda: zk_server("status").returncode == 0)
+    os.chown(pid_file, 0, 0)
+    checked = zk_server("check")
+    assert checked.returncode == 1 and "Error: Cannot write PID file" in checked.stdout
 
 
 def test_install_does_not_advise_root_to_start_a_server_by_hand(lab):

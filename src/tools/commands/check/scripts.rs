@@ -29,7 +29,8 @@ impl fmt::Display for Failure {
             ),
             Self::LogDirectory(dir, error) => write!(
                 f,
-                "Cannot write to log directory {}: {error}. Set ZOO_LOG_DIR",
+                "Cannot write to log directory {}: {error}. 'zkServer.sh start' needs it. Set \
+                 ZOO_LOG_DIR",
                 dir.display()
             ),
             Self::OutputFile(file, error) => write!(
@@ -77,9 +78,15 @@ pub(super) fn unwritable(config: &Config, running: Option<&running::Server>) -> 
     failures
 }
 
-/// Whether the server runs under a supervisor, which does not use `zkServer.sh start`.
-pub(super) fn is_in_foreground(server: &running::Server) -> bool {
-    !server.is_java && !server.setup.variables.contains_key(OUTPUT_VARIABLE)
+/// Whether the running server shows that its next start goes through `zkServer.sh start`. A PID
+/// file that does not name the server proves nothing, since any earlier start may have left it.
+pub(super) fn is_daemon(config: &Config, server: &running::Server) -> bool {
+    if server.is_java {
+        processes::listed(&processes::pid_file(config)) == Some(server.process.id)
+            || server.is_kafka_daemon()
+    } else {
+        server.setup.variables.contains_key(OUTPUT_VARIABLE)
+    }
 }
 
 /// Changes nothing. A pipe or a device is not opened, because that could block.
