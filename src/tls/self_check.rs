@@ -13,6 +13,7 @@ use super::extensions::Usage;
 use super::host::{hosts, is_for, label};
 use super::key_manager::KeyManager;
 use super::member::OwnNames;
+use super::signatures;
 use super::stores::{self, Stores};
 use super::trust::{Rejection, TrustStore};
 use crate::config::{ClientAuth, TlsSettings};
@@ -291,7 +292,11 @@ fn validate<'a>(
                 Objection::NotPinned(why)
             }
             Rejection::Path(..) if is_current && trust.entries().count() > 1 => {
-                Objection::OtherCa(why)
+                // No CA makes a weak signature acceptable.
+                match Certificate::read(leaf).filter(|it| !signatures::is_strong(&it.signed)) {
+                    Some(weak) => Objection::Chain(Rejection::WeakSignature(label(&weak))),
+                    None => Objection::OtherCa(why),
+                }
             }
             _ => Objection::Chain(why),
         }

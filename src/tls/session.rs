@@ -15,6 +15,7 @@ use rustls::{
 use super::certificate::Certificate;
 use super::host::is_for;
 use super::key_limit::{self, KeyLimit};
+use super::member::UntrustedPeer;
 use super::signatures::SUPPORTED_KEYS;
 use crate::base::sys;
 
@@ -374,7 +375,8 @@ pub(super) fn describe(error: Error) -> io::Error {
             "not an SSL/TLS record: the peer is not using TLS".into()
         }
         Error::InvalidCertificate(CertificateError::Other(cause)) => {
-            format!("invalid peer certificate: {}", cause.0)
+            let cause = UntrustedPeer(format!("invalid peer certificate: {}", cause.0));
+            return io::Error::new(io::ErrorKind::InvalidData, cause);
         }
         Error::NoCertificatesPresented => {
             format!("{error}; the peer has no certificate with a supported key: {SUPPORTED_KEYS}")

@@ -11,7 +11,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::base::sys;
 use crate::config::{Address, Config, ConfigError, TlsFamily};
 use crate::tls;
-use crate::tls::member::MemberWarning;
+use crate::tls::member::{MemberWarning, UntrustedPeer};
 use crate::transport::stream::{Stream, TLS_HANDSHAKE};
 use crate::transport::{connect, dns};
 
@@ -230,5 +230,9 @@ fn is_listed(peer: IpAddr, hosts: &[String]) -> bool {
 }
 
 fn handshake_error(error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("TLS handshake failed: {error}"))
+    let (kind, text) = (error.kind(), format!("TLS handshake failed: {error}"));
+    match error.downcast::<UntrustedPeer>() {
+        Ok(_) => io::Error::new(kind, UntrustedPeer(text)),
+        Err(_) => io::Error::new(kind, text),
+    }
 }

@@ -175,6 +175,40 @@ def test_check_names_a_wrong_host_before_the_restart(lab, only_ours, authority):
     assert f":{election_port(ensemble[3])}: not checked" in check(ensemble[1])
 
 
+def signed_with_sha1(authority):
+    """The name of a certificate that has no other fault."""
+    pem = authority.issue("sha1")[1]
+    signer = ("-CA", authority.pem, "-CAkey", authority / "ca.key", "-sha1")
+    request = ("-in", authority / "sha1.csr", "-extfile", authority / "sha1.ext")
+    run("openssl", "x509", "-req", *request, *signer, "-out", pem)
+    return "sha1"
+
+
+@pytest.mark.parametrize("trusts_its_ca", [True, False])
+def test_check_fails_for_a_certificate_signed_with_sha1(lab, only_ours, authority, trusts_its_ca):
+    own = CertificateAuthority(lab.directory)
+    config = CONFIG | TLS_ONLY | stores(own, signed_with_sha1(own))
+    if not trusts_its_ca:
+        others = lab.directory / "others.pem"
+        others.write_text(authority.pem.read_text() + authority.issue("server")[1].read_text())
+        config["ssl.quorum.trustStore.location"] = others
+    report = check(lab.ensemble([zk.OURS] * 3, config)[1], code=1)
+    assert "Error: Peers would reject this server's certificate" in report
+    assert "reissue it with SHA-256" in report
+    assert report.endswith("The server would not connect to all members.\n")
+
+
+def test_check_fails_for_a_member_whose_certificate_this_server_rejects(lab, only_ours):
+    authority = CertificateAuthority(lab.directory)
+    ensemble = lab.ensemble([zk.OURS] * 3, CONFIG | TLS_ONLY | stores(authority))
+    ensemble[3].config |= stores(authority, signed_with_sha1(authority))
+    ensemble[3].start(wait=False)
+    zk.wait_for("the election port", lambda: zk.is_listening(election_port(ensemble[3])))
+    report = check(ensemble[1], code=1)
+    assert "Error: This server would reject server.3" in report and "SHA-256" in report
+    assert f":{election_port(ensemble[2])}: not checked" in report
+
+
 @pytest.mark.parametrize("own_host", ["127.0.0.1", "0.0.0.0"])
 def test_check_fails_for_a_client_certificate_without_a_host(lab, only_ours, authority, own_host):
     authority.issue("service", extensions="subjectAltName=DNS:service.example")

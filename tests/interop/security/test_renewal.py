@@ -90,8 +90,8 @@ def days_left(server):
     return {labels["key"]: round((end - time.time()) / 86400) for _, labels, end in found}
 
 
-def check(server):
-    return run("check", server.config_file()).stdout
+def check(server, code=0):
+    return run("check", server.config_file(), code=code).stdout
 
 
 def standalone(lab, ca, file):
@@ -243,9 +243,10 @@ def test_a_certificate_that_peers_would_reject_is_held_back(lab, ca, long, fault
         install(server.config[KEYS], bad)
     for server in cluster.servers:
         wait_kept(server, election_port(server), old, HELD_BACK)
-    report = check(cluster[1])
     # Without the old certificate, `check` cannot rule out that peers use another address.
-    assert (UNVERIFIED if fault.endswith("-host") else REJECTED) in report and cause in report
+    finding, code = (UNVERIFIED, 0) if fault.endswith("-host") else (REJECTED, 1)
+    report = check(cluster[1], code)
+    assert finding in report and cause in report
     if long:
         zk.wait_for("the alert", lambda: ALERT in alerts(cluster[1]), every=1)
         assert cause in cluster.run("member", "list", code=None).stdout
@@ -370,7 +371,8 @@ def test_a_bad_certificate_is_held_back_among_several_cas(lab, issuers, fault):
     issue, cause = FAULTS[fault]
     install(cluster[1].config[KEYS], issue(cas["a"]))
     wait_kept(cluster[1], election_port(cluster[1]), old[0], HELD_BACK)
-    assert cause in check(cluster[1])
+    # The certificate without its intermediate CA could be from a CA that only the peers trust.
+    assert cause in check(cluster[1], code=int(fault != "no-intermediate"))
     assert_survives_an_election(cluster)
 
 
@@ -439,6 +441,6 @@ def test_each_direction_can_have_its_own_certificate_and_ca(lab, ca, long):
         assert run("ls", "/", *local, "--keystore", outsider, code=None).returncode != 0
         install(outgoing, outsider)
         server.wait_logged(HELD_BACK)
-        assert REJECTED in check(server)
+        assert REJECTED in check(server, code=1)
         cluster[3].kill()
         zk.wait_leader_among(cluster.servers[:2])
