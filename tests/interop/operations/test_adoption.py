@@ -38,12 +38,16 @@ def test_a_rehearsal_follows_java_with_quorum_tls_and_sasl(lab, tmp_path):
 
 
 @pytest.mark.long
-def test_a_rehearsal_verifies_no_hostnames_that_java_does_not(lab, authority):
+def test_a_rehearsal_verifies_hostnames_although_java_does_not(lab, authority):
     authority.issue("elsewhere", extensions="subjectAltName=DNS:elsewhere.example")
     config = quorum_tls.TLS_ONLY | quorum_tls.stores(authority, "elsewhere") | {"initLimit": 60}
     cluster = Cluster(lab, ["3.9.5"] * 2, config=config).start()
     cluster.run("put", "/a")
-    assert cluster.json("rehearse", "--duration", 0, "sslQuorum=true")["digest_equal"]
+    rehearsal = ("rehearse", "--duration", 0, "sslQuorum=true")
+    remedy = "ssl.quorum.hostnameVerification=false"
+    refused = cluster.run(*rehearsal, code=None)
+    assert refused.returncode != 0 and remedy in refused.stderr
+    assert cluster.json(*rehearsal, remedy)["digest_equal"]
 
 
 def test_a_rehearsal_serves_no_client_and_cleans_up_when_killed(lab, tmp_path):

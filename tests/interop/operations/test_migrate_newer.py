@@ -171,8 +171,8 @@ def test_the_settings_of_a_release():
 
     newest = ["admin.enableServer=false", "ssl.quorum.allowReverseDnsLookup=false", CONTAINERS]
     newest = [*MULTI_READ, *newest, SERIES]
-    any_host = [f"ssl.quorum.{it}Verification=false" for it in ("hostname", "clientHostname")]
-    assert settings_for("3.9.5") == (any_host, False)
+    assert "ssl.quorum.allowReverseDnsLookup=true" in settings_for("3.8.4")[0]
+    assert settings_for("3.9.5") == ([], False)
     assert settings_for("3.9.6") == ([], False)
     assert settings_for("3.9.7") == (MULTI_READ, False)
     assert settings_for("3.10.4") == (newest, False)

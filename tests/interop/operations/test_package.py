@@ -546,7 +546,6 @@ def test_a_replacement_keeps_debians_behavior(debian_host, version, override, ex
         ironkeeper setting $SERVER_JVMFLAGS {CONFIG} {" ".join(DEFAULTS)}""")
     assert settings.split() == expected.split()
     assert ("127.0.0.1" in debian_host.run("ss -Hltn sport = 8080")) == ("127.0.0.1" in expected)
-    is_unverified = "hostnameVerification=false" in debian_host.run(
-        "cat /etc/zookeeper/conf/java.env"
-    )
-    assert is_unverified == (override == "unverified TLS")
+    defaults = debian_host.run("cat /etc/zookeeper/conf/java.env")
+    assert "ostnameVerification" not in defaults
+    assert ("allowReverseDnsLookup=true" in defaults) == (override == "verified TLS")

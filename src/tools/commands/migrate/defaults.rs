@@ -31,7 +31,7 @@ pub fn of(java: &Server, release: Release) -> Result<Vec<Setting>> {
     settings.extend(release.missing_features());
     // TLS that is enabled later gets the secure default.
     if config.has_quorum_tls() {
-        settings.extend(release.unverified_hostnames(properties));
+        settings.extend(release.reverse_dns(properties));
     }
     for setting in release.changed_defaults() {
         // The port is better evidence, and Java applies the operator's value of the others.

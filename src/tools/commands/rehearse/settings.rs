@@ -5,15 +5,14 @@ use crate::base::whitespace::JavaTrim;
 use crate::cli::program::Arguments;
 use crate::config::properties;
 use crate::tools::console::output::progress;
+use crate::tools::operations::members::new_settings;
 use crate::tools::operations::members::survey::Survey;
 use crate::tools::operations::members::template::Template;
-use crate::tools::operations::members::{health, new_settings};
-use crate::tools::operations::migration::release::Release;
 use crate::tools::remote::{LocalServer, Remote, Result};
 
 /// How the names of the settings start that replication needs. Others could open a port, or write
 /// outside the observer's directory.
-const COPIED: [&str; 18] = [
+const COPIED: [&str; 17] = [
     "tickTime",
     "initLimit",
     "syncLimit",
@@ -26,7 +25,6 @@ const COPIED: [&str; 18] = [
     "emulate353TTLNodes",
     "closeSessionTxn.",
     "multiAddress.",
-    "fips-mode",
     "kerberos.",
     "java.net.",
     "java.security.auth.",
@@ -78,7 +76,6 @@ pub(super) fn derive(arguments: &Arguments, remote: &Remote, survey: &Survey) ->
         template.settings.remove(key.strip_prefix("zookeeper.").unwrap_or(key));
     }
     template.apply(&overrides)?;
-    keep_hostname_verification(&mut template, survey);
     for (key, value) in DEFAULTS {
         template.settings.entry(key.to_owned()).or_insert(value.to_owned());
     }
@@ -86,21 +83,6 @@ pub(super) fn derive(arguments: &Arguments, remote: &Remote, survey: &Survey) ->
         set(&mut template, key, value);
     }
     Ok(template)
-}
-
-/// The observer verifies the members' hostnames only if a migrated member would.
-fn keep_hostname_verification(template: &mut Template, survey: &Survey) {
-    let mut given = template.properties.clone();
-    given
-        .extend(template.settings.iter().map(|(key, it)| (format!("zookeeper.{key}"), it.clone())));
-    let versions = survey.members.iter().filter_map(|it| it.state.as_ref().ok()?.version.as_ref());
-    let java = versions.filter(|version| health::is_java(version));
-    for release in java.filter_map(|version| Release::parse(version)) {
-        for setting in release.unverified_hostnames(&given) {
-            // A line of `zoo.cfg` takes precedence over a property.
-            template.properties.entry(setting.name.into()).or_insert(setting.value.into());
-        }
-    }
 }
 
 /// Sets what the rehearsal must decide itself.

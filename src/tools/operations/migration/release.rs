@@ -14,22 +14,14 @@ const BEFORE_3_9: [Setting; 2] = [
     Setting::new("zookeeper.admin.snapshot.enabled", "false", "Java has no snapshot command"),
     Setting::new("zookeeper.admin.restore.enabled", "false", "Java has no restore command"),
 ];
-const UNVERIFIED: &str = "Java verifies no hostnames between servers in FIPS mode";
-const ANY_SERVER_HOST: Setting =
-    Setting::new("zookeeper.ssl.quorum.hostnameVerification", "false", UNVERIFIED);
-const ANY_CLIENT_HOST: Setting =
-    Setting::new("zookeeper.ssl.quorum.clientHostnameVerification", "false", UNVERIFIED);
+const REVERSE_DNS: &str = "zookeeper.ssl.quorum.allowReverseDnsLookup";
 const MULTI_READ_LIMITS: [Setting; 2] = [
     Setting::new("zookeeper.multiRead.maxOps", "1000", "Java limits multiReads"),
     Setting::new("zookeeper.multiRead.maxResponseBytes", "67108864", "Java limits multiReads"),
 ];
 const SINCE_3_10: [Setting; 4] = [
     Setting::new(ADMIN_SERVER, "false", "Java runs no AdminServer by default"),
-    Setting::new(
-        "zookeeper.ssl.quorum.allowReverseDnsLookup",
-        "false",
-        "Java verifies hostnames without reverse DNS",
-    ),
+    Setting::new(REVERSE_DNS, "false", "Java verifies hostnames without reverse DNS"),
     Setting::new(
         "znode.container.maxNeverUsedIntervalMs",
         "300000",
@@ -101,27 +93,21 @@ impl Release {
         settings
     }
 
-    /// CVE-2026-59969: in FIPS mode, some releases verify no hostnames between servers, whatever
-    /// their other `properties` say.
-    pub fn unverified_hostnames(self, properties: &Properties) -> &'static [Setting] {
-        let flag = |name: &str| properties.get(name).map(|value| is_true(value));
-        let is_affected =
-            ([3, 8, 2]..[3, 8, 7]).contains(&self.0) || ([3, 9, 0]..[3, 9, 6]).contains(&self.0);
-        let is_fips_mode = flag("zookeeper.fips-mode").unwrap_or(self.0 >= [3, 9, 0]);
-        if !is_affected || !is_fips_mode {
-            &[]
-        } else if flag(ANY_CLIENT_HOST.name) == Some(true) {
-            // The other setting would also disable the check that the operator has asked for.
-            &[ANY_CLIENT_HOST]
-        } else {
-            &[ANY_SERVER_HOST, ANY_CLIENT_HOST]
-        }
+    /// Before 3.10, Java admits a server whose certificate has the reverse DNS name of any address.
+    /// In FIPS mode, the default of 3.9, Java does not use the trust manager that looks it up.
+    pub fn reverse_dns(self, properties: &Properties) -> Option<Setting> {
+        let named = properties.get("zookeeper.fips-mode").map(|value| is_true(value));
+        let is_fips_mode = self.0 >= [3, 8, 2] && named.unwrap_or(self.0 >= [3, 9, 0]);
+        let is_used = self.0 < [3, 10, 0] && !is_fips_mode && !properties.contains_key(REVERSE_DNS);
+        is_used
+            .then(|| Setting::new(REVERSE_DNS, "true", "Java verifies hostnames with reverse DNS"))
     }
 
     /// What a server needs that replaces this release with its default settings.
     pub fn settings(self) -> Vec<Setting> {
-        let hostnames = self.unverified_hostnames(&Properties::new());
-        let mut settings = [self.missing_features(), hostnames, &self.changed_defaults()].concat();
+        let mut settings = Vec::from_iter(self.reverse_dns(&Properties::new()));
+        settings.extend(self.missing_features());
+        settings.extend(self.changed_defaults());
         settings.extend(self.drops_create2_in_multi().then_some(WITHOUT_CREATE2));
         settings
     }
@@ -170,22 +156,21 @@ mod tests {
     }
 
     #[test]
-    fn hostnames_go_unverified_only_where_java_verifies_none() {
-        let (both, client) = ([ANY_SERVER_HOST.name, ANY_CLIENT_HOST.name], [ANY_CLIENT_HOST.name]);
+    fn reverse_dns_is_kept_only_where_java_uses_it() {
         for (versions, given, expected) in [
-            ("3.9.0 3.9.5", "", &both[..]),
-            ("3.7.2 3.8.1 3.8.2 3.8.6 3.9.6 3.10.0", "", &[]),
-            ("3.8.2 3.8.6 3.9.5", "fips-mode=True", &both),
-            ("3.8.1 3.8.7 3.9.6 3.10.0", "fips-mode=true", &[]),
-            ("3.8.6 3.9.5", "fips-mode=false", &[]),
-            ("3.9.5", "ssl.quorum.clientHostnameVerification=true", &client),
+            ("3.5.9 3.7.2 3.8.1 3.8.8", "", true),
+            ("3.9.0 3.9.5 3.9.7 3.10.0", "", false),
+            ("3.8.6 3.9.0 3.9.7", "fips-mode=false", true),
+            ("3.10.0", "fips-mode=false", false),
+            ("3.8.1", "fips-mode=true", true),
+            ("3.8.2 3.8.8", "fips-mode=True", false),
+            ("3.8.8", "ssl.quorum.allowReverseDnsLookup=false", false),
         ] {
             let property = |(key, value): (&str, &str)| (format!("zookeeper.{key}"), value.into());
             let properties = Properties::from_iter(given.split_once('=').map(property));
             for version in versions.split(' ') {
-                let settings = Release::parse(version).unwrap().unverified_hostnames(&properties);
-                let names = Vec::from_iter(settings.iter().map(|setting| setting.name));
-                assert_eq!(names, expected, "{version} with {given}");
+                let setting = Release::parse(version).unwrap().reverse_dns(&properties);
+                assert_eq!(setting.is_some(), expected, "{version} with {given}");
             }
         }
     }
