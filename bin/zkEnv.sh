@@ -232,6 +232,8 @@ import_environment() { # NAME...
     if [[ "$entry" =~ ^($ZOO_IMPORTED)= ]]; then
       export "${entry?}"
       complete=yes
+    elif [[ "$entry" = TZ=* && "$entry" != "$ZOO_CALLER_TZ" ]]; then
+      ZOO_IGNORED_TZ=yes
     elif [[ "$entry" =~ ^ZOO_ENV_DROPPED=([A-Za-z0-9_]+)$ ]]; then
       ZOO_ENV_DROPPED+=" ${BASH_REMATCH[1]}"
     elif [[ "$entry" =~ ^ZOO_ENV_LIMIT=(( $ZOO_LIMIT)+)$ ]]; then
@@ -263,6 +265,7 @@ fi
 
 # The files are code, so root runs them as whoever else can change them.
 ZOO_ENV_DROPPED=""
+ZOO_IGNORED_TZ=""
 ZOO_ENV_LIMITS=()
 ZOO_ENV_WRITER=""
 # The zookeeper-env.sh that 'ironkeeper migrate' writes names what Java's launcher used: the files
@@ -306,6 +309,8 @@ else
 fi
 
 # A time from the log must mean the same moment to a command, which does not get the files' zone.
+# shellcheck disable=SC2034
+[[ -z "${TZ-}" || "TZ=$TZ" = "$ZOO_CALLER_TZ" ]] || ZOO_IGNORED_TZ=yes
 unset TZ
 [ -z "$ZOO_CALLER_TZ" ] || export "${ZOO_CALLER_TZ?}"
 

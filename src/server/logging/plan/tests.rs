@@ -61,7 +61,7 @@ fn rust_log_overrides_the_root_logger_which_overrides_the_environment() {
 }
 
 #[test]
-fn logback_applies_unless_the_root_logger_is_set() {
+fn the_root_logger_applies_only_without_a_usable_logback_file() {
     let files = &[("/c/logback.xml", LOGBACK)];
     let used = plan(&[], &[("NAME", "e"), ("ZOO_LOG4J_PROP", "")], files);
     assert_eq!(outputs(&used), [("-", Trace, false), ("/l/e", Error, false)]);
@@ -69,9 +69,16 @@ fn logback_applies_unless_the_root_logger_is_set() {
     assert_eq!(used.outputs[1].fallbacks, []);
     assert_eq!(plan(&[], &[("RUST_LOG", "debug")], files).filter, "debug");
 
-    let overridden = plan(&[], &[("ZOO_LOG4J_PROP", "WARN")], files);
-    assert_eq!((overridden.filter.as_str(), outputs(&overridden).len()), ("WARN", 1));
-    assert!(overridden.warnings[0].ends_with("takes precedence"));
+    let variable: Pairs = &[("ZOO_LOG4J_PROP", "WARN,ROLLINGFILE")];
+    let property: Pairs = &[("zookeeper.root.logger", "WARN,ROLLINGFILE")];
+    for (defines, variables) in [(property, &[][..]), (&[], variable)] {
+        let leftover = plan(defines, variables, files);
+        assert_eq!(outputs(&leftover), [("-", Trace, false), ("/l/errors", Error, false)]);
+        assert_eq!(leftover.filter, "INFO");
+        assert!(leftover.warnings[0].contains("/c/logback.xml takes precedence"));
+        let malformed = plan(defines, variables, &[("/c/logback.xml", "<configuration>")]);
+        assert_eq!(outputs(&malformed), [("/l/f.log", Trace, false)]);
+    }
 }
 
 #[test]
