@@ -37,6 +37,7 @@ use crate::cli::program::{
 };
 use crate::cli::{self, err, out, out_part};
 use crate::config::{self, COMMIT, VERSION_NUMBER, ZOOKEEPER_RELEASE};
+use crate::tools::host::memory_guard;
 use crate::tools::operations::reference::Section;
 use crate::{bench, server};
 
@@ -116,6 +117,7 @@ ignored. 'ironkeeper config-reference' lists the settings.",
 an invalid command line or configuration, 3 if the data cannot be accessed or loaded,
 10 for a disk error, 14 if the election port cannot be bound, 20 if a reconfiguration
 has removed this server",
+    starts_server: true,
     run: |arguments| server::run(&arguments.for_server()?),
     ..Subcommand::DEFAULT
 };
@@ -230,6 +232,9 @@ fn run(command: &Subcommand, leading: &LeadingOptions, rest: &[String]) -> ExitC
     // Other commands recognize a running server by its first argument.
     if command.name == SERVER.name && !leading.names.is_empty() {
         return command.report(&UsageError::Other("put the options after 'server'".into()));
+    }
+    if !command.starts_server {
+        memory_guard::become_first_victim();
     }
     command.main(&[leading.arguments, rest].concat())
 }

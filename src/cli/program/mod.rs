@@ -102,6 +102,8 @@ pub(crate) struct Subcommand {
     pub grammar: Grammar,
     /// With [`Grammar::Operator`], the operands are another command, with options of its own.
     pub wraps_command: bool,
+    /// The command is a server, or starts one that outlives it and inherits its OOM score.
+    pub starts_server: bool,
     /// Must not have any effect before it returns an error.
     pub run: fn(&Arguments) -> Result<ExitCode, UsageError>,
     /// Reports a usage error. Replacements for Java's tools use those tools' exit codes.
@@ -246,6 +248,7 @@ impl Subcommand {
         exit_codes: "0 on success, 1 on failure, 2 for invalid arguments",
         grammar: Grammar::Getopts,
         wraps_command: false,
+        starts_server: false,
         run: |_| Ok(ExitCode::SUCCESS),
         reject: Self::report,
     };

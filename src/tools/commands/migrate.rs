@@ -69,6 +69,7 @@ if it refuses, in which case it has stopped nothing.",
         ),
     ],
     exit_codes: "0 on success, 1 on failure, 2 for invalid arguments, 3 for a refusal",
+    starts_server: true,
     run: execute,
     ..Subcommand::DEFAULT
 };

@@ -33,6 +33,7 @@ truncated copy next to it. FILE itself is never modified.",
         Opt::value("z", "zxid", "ZXID", "with -c: the last zxid to keep, as 31 or 0x1f"),
     ],
     grammar: Grammar::Toolkit { optional_dashes: false },
+    starts_server: false,
     wraps_command: false,
     reject: |command, error| {
         command.report(error);

@@ -2,12 +2,13 @@
 //! kernel would kill the largest process, which is the server beside it.
 //!
 //! A snapshot is measured before it is loaded. What logs and downloads add is unknown in advance,
-//! so the command is also watched.
+//! so the command is also watched. Memory can run out between two looks, so the command also asks
+//! the kernel to kill it first.
 
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{fmt, thread};
+use std::{fmt, fs, thread};
 
 use crate::admin::host;
 use crate::base::sys;
@@ -46,6 +47,12 @@ impl fmt::Display for Shortage {
 }
 
 impl std::error::Error for Shortage {}
+
+/// Makes the OOM killer choose this process and its children before any server. The highest
+/// `oom_score_adj` needs no privilege. Without `/proc`, the command runs as any other process.
+pub fn become_first_victim() {
+    _ = fs::write("/proc/self/oom_score_adj", "1000");
+}
 
 /// The bytes that this command may still take.
 pub fn spare() -> usize {

@@ -6,6 +6,7 @@ import random
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
@@ -45,6 +46,18 @@ def connect(server):
 
 def set_data(client, path, data):
     tree.must(client, wire.SET_DATA, string(path) + buffer(data) + i32(-1))
+
+
+def oom_score_adj(pid):
+    return Path(f"/proc/{pid}/oom_score_adj").read_text().strip()
+
+
+def test_a_command_is_killed_for_memory_before_the_server(lab):
+    server = lab.server(zk.OURS).start()
+    assert oom_score_adj(server.process.pid) == oom_score_adj("self")
+    shell = [zk.binary(), "cli", "-server", server.address]
+    with subprocess.Popen(shell, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as command:
+        zk.wait_for("the command's score", lambda: oom_score_adj(command.pid) == "1000")
 
 
 def test_commands_work_beside_a_tree_that_does_not_fit_twice(lab):
