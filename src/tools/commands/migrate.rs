@@ -20,7 +20,6 @@ use std::path::{self, Path};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::table;
 use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::cli::{err, out};
@@ -233,10 +232,6 @@ fn migrate(options: &Options<'_>) -> Result<()> {
 fn resume(mut switch: Switch<'_>) -> Result<()> {
     let directory = switch.directory;
     switch.record.survey()?;
-    // Release 0.4.0 did not install what the forwarder runs.
-    if !directory.join("libexec/forward").exists() {
-        installation::install(directory, &table()).at(directory)?;
-    }
     installation::install_forward(directory).at(directory)?;
     switch.record.save(directory)?;
     if switch.record.is_complete {

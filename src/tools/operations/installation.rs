@@ -120,7 +120,7 @@ pub fn install(directory: &Path, commands: &[&Subcommand]) -> io::Result<()> {
     write_text(&completion, &reference::zsh_completion(commands))
 }
 
-/// The script that forwarders and drop-ins call. It works with the other files of 0.4.0 and later.
+/// The script that forwarders and drop-ins call. It works with the files of the last release too.
 pub fn install_forward(directory: &Path) -> io::Result<()> {
     replace_file(&directory.join("libexec/forward"), 0o755, FORWARD.as_bytes())
 }

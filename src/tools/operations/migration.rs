@@ -30,7 +30,7 @@ pub fn unit_of(directory: &Path) -> Option<(String, u32)> {
 pub fn replacement_of(java: &Path) -> Option<PathBuf> {
     let bin = java.join("bin").canonicalize().ok()?;
     forwarder::target(&bin.join("zkServer.sh")).or_else(|| {
-        // An upgrade of Java may have removed the forwarder, and release 0.4.0 added none.
+        // An upgrade of Java may have removed the forwarder.
         let record = Record::load(DEFAULT_DIRECTORY.as_ref()).ok()??;
         let scripts = forwarder::find(&record.java).ok()?;
         scripts.iter().any(|it| it.starts_with(&bin)).then(|| DEFAULT_DIRECTORY.into())

@@ -274,6 +274,9 @@ def test_a_host_that_the_former_playbook_has_switched(new_host, ansible, lab):
     releases.extract(commit, lab.directory, PLAYBOOK)
     ansible(playbook=PLAYBOOK, ironkeeper_program=str(releases.binary(commit)), **FORMER_VARIABLES)
     run("/root/unpacked/ironkeeper install /opt/ironkeeper")
+    # With KillMode=none, the unit does not stop the former release.
+    run(f"""old={host.wait("ironkeeper")}; systemctl stop zookeeper; kill $old
+        while kill -0 $old; do sleep 0.1; done; systemctl start zookeeper""")
     pid = host.wait("ironkeeper")
     output = ansible(**FORMER_VARIABLES)
     assert changes(output) == 0

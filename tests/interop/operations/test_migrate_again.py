@@ -41,6 +41,7 @@ def migrate_with(version, host, lab):
     shutil.copy(releases.binary(releases.COMMITS[version]), lab.directory / "shared/old")
     host.machine.run("/mnt/old migrate --allow-downtime")
     host.machine.run("/root/unpacked/ironkeeper install /opt/ironkeeper")
+    restarted(host, "ironkeeper")
 
 
 def test_a_missing_forwarder_is_reported_until_it_is_back(new_host):

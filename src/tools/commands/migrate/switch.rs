@@ -201,9 +201,7 @@ impl Switch<'_> {
         let unit = &systemd::show(unit)?;
         let directory = self.directory;
         let mut text = recorded.clone();
-        if !*keeps_commands && !text.contains(drop_in::RESTART) {
-            text += &drop_in::forced_restarts(&unit.file);
-        } else if *keeps_commands && systemd::is_in(&server.process, &unit.name) {
+        if *keeps_commands && systemd::is_in(&server.process, &unit.name) {
             let scripts = [scripts.clone(), forwarder::find(java)?].concat();
             let is_independent = |it: &String| drop_in::replaces(it, "ExecStart");
             let listed = java.account.act(|| processes::listed(pid_file)).at(&*pid_file)?;
@@ -342,7 +340,7 @@ impl Switch<'_> {
         }
         // Apache's script refuses to start if any process has the ID in a stale file.
         _ = self.record.java.account.act(|| fs::remove_file(&self.record.pid_file));
-        // Debian's ignores a file that root does not own, which the drop-in of 0.5.0 leaves behind.
+        // Debian's ignores a file that root does not own, which a recorded drop-in may leave.
         if drop_in.contains(debian::PID_FILE) {
             _ = self.record.java.account.act(|| fs::remove_file(debian::PID_FILE));
         }

@@ -180,7 +180,7 @@ fn restart_settings(unit: &Unit) -> String {
 }
 
 /// Restarts the server wherever Java would keep running, or be restarted.
-pub fn forced_restarts(file: &UnitFile) -> String {
+fn forced_restarts(file: &UnitFile) -> String {
     let is_forced = restarts_java_after_sigterm(file) && file.last("Restart") != Some("always");
     [RESTART, if is_forced { RESTART_AFTER_SIGTERM } else { "" }].concat()
 }
