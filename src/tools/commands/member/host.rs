@@ -93,8 +93,7 @@ impl Host {
             (Service::Script, None) => return User::current(),
         };
         let unknown = || io::Error::other(format!("user {key} does not exist. Create it"));
-        let entry = run(Command::new("getent").args(["passwd", &key])).map_err(|_| unknown())?;
-        User::parse(&entry).ok_or_else(unknown)
+        User::find(&key).ok_or_else(unknown)
     }
 
     pub fn is_running(&self, config: &Path) -> bool {
@@ -226,17 +225,10 @@ impl User {
         Ok(Self { name, home, uid: process.uid(), gid: process.gid() })
     }
 
-    fn parse(passwd_entry: &str) -> Option<Self> {
-        let [name, _, uid, gid, _, home, ..] = passwd_entry.split(':').collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
-        Some(Self {
-            name: name.into(),
-            home: home.into(),
-            uid: uid.parse().ok()?,
-            gid: gid.parse().ok()?,
-        })
+    /// `key` is a name or a UID.
+    fn find(key: &str) -> Option<Self> {
+        let sys::User { name, home, uid, gid } = sys::find_user(key)?;
+        Some(Self { name, home, uid, gid })
     }
 
     /// A command that runs as this user, with its supplementary groups.
@@ -307,9 +299,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_user_is_found_by_name_or_by_uid() {
+        assert_eq!(User::find("root").map(|user| user.uid), Some(0));
+        assert_eq!(User::find("0").map(|user| user.name).as_deref(), Some("root"));
+        assert!(User::find("no such user").is_none());
+    }
+
+    #[test]
     fn a_directory_needs_the_permissions_of_the_servers_user() {
         let user = match is_root() {
-            true => User::parse("nobody:x:65534:65534::/:/bin/false").unwrap(),
+            true => User::find("nobody").unwrap(),
             false => User::current().unwrap(),
         };
         assert!(!user.can_use_dir(Path::new("/etc/no-such-directory/data")));

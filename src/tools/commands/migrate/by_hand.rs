@@ -11,8 +11,7 @@ use crate::cli::{err, out};
 use crate::storage::disk::{self, Disk, RealDisk};
 use crate::tools::host::durable;
 use crate::tools::host::running::{self, Server};
-use crate::tools::operations::migration::error::{Context, Error, Refusal, Result};
-use crate::tools::operations::migration::invocation::Invocation;
+use crate::tools::operations::migration::error::{Context, Error, Result};
 use crate::tools::operations::migration::systemd;
 use crate::tools::operations::migration::unit_file::UnitFile;
 
@@ -116,8 +115,7 @@ impl<'a> SwitchedUnit<'a> {
         systemd::stop(&self.name)?;
         // With KillMode=none, the drop-in of 0.6.0 leaves the server running.
         if let Some(server) = self.server(Program::IronKeeper) {
-            let user = Invocation::of(&server).ok_or(Refusal::Unobservable("limits"))?;
-            switch::stop_process(&server.process, &user, self.timeout)?;
+            switch::stop_process(&server.process, &server.account, self.timeout)?;
         }
         Ok(())
     }

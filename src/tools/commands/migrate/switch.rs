@@ -16,7 +16,7 @@ use crate::tools::host::processes::{self, Process};
 use crate::tools::host::running::{self, Server};
 use crate::tools::operations::migration::drop_in::{self, DropIn};
 use crate::tools::operations::migration::error::{Context, Error, Refusal, Result};
-use crate::tools::operations::migration::invocation::{self, Invocation};
+use crate::tools::operations::migration::invocation;
 use crate::tools::operations::migration::record::{Record, Supervisor};
 use crate::tools::operations::migration::unit_file::UnitFile;
 use crate::tools::operations::migration::{debian, facts, forwarder, systemd};
@@ -80,15 +80,13 @@ pub fn wait_until_serving(
     }
 }
 
-/// Signals as the server's user, so that a reused process ID can harm no other user.
-pub fn stop_process(process: &Process, user: &Invocation, timeout: Duration) -> Result<()> {
+pub fn stop_process(process: &Process, user: &Account, timeout: Duration) -> Result<()> {
     // A zombie's other threads may still be writing.
     let has_exited = || {
         process.status("Threads").is_none_or(|count| count == "1") && process.program().is_none()
     };
-    for signal in ["TERM", "KILL"] {
-        let mut kill = user.command("/bin/sh")?;
-        kill.args(["-c", &format!("kill -s {signal} {}", process.id)]).output().at("/bin/sh")?;
+    for signal in [libc::SIGTERM, libc::SIGKILL] {
+        user.signal(process.id, signal).at(process.file(""))?;
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             if has_exited() {
@@ -377,7 +375,7 @@ impl Switch<'_> {
 
     fn stop(&self, program: Program) -> Result<()> {
         let Some(Server { process, .. }) = self.find(program) else { return Ok(()) };
-        stop_process(&process, &self.record.java, self.timeout)
+        stop_process(&process, &self.record.java.account, self.timeout)
     }
 
     /// The server's user could neither stop a server that root has started, nor use its files.

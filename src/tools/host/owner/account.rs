@@ -8,6 +8,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{ffi, fs, io, ptr};
 
+use crate::base::sys;
+
 /// The ID of the unprivileged group.
 const NOGROUP: u32 = 65_534;
 /// Linux's `NGROUPS_MAX`.
@@ -116,6 +118,26 @@ impl Account {
         Ok(())
     }
 
+    /// Sends a signal as this user, so that a reused process ID can harm no other user. That takes
+    /// a child process: within [`Self::act`] the real user is root, who may signal root's
+    /// processes. A process that has exited is no error.
+    pub fn signal(&self, process: u32, signal: i32) -> io::Result<()> {
+        let mut status = 0;
+        // SAFETY: the child makes only async-signal-safe calls, and `status` outlives the wait.
+        unsafe {
+            let child = checked(libc::fork())? as libc::pid_t;
+            if child == 0 {
+                if libc::setuid(self.uid) != 0 {
+                    libc::_exit(1);
+                }
+                libc::kill(process as libc::pid_t, signal);
+                libc::_exit(0);
+            }
+            sys::retry(|| checked(libc::waitpid(child, &mut status, 0)))?;
+        }
+        if status == 0 { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+    }
+
     fn assume(&self) -> io::Result<()> {
         // SAFETY: the only pointer is to `groups`, which has the stated length.
         unsafe {
@@ -129,4 +151,22 @@ impl Account {
 
 fn checked(result: i32) -> io::Result<usize> {
     usize::try_from(result).map_err(|_| io::Error::last_os_error())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn a_signal_reaches_only_the_processes_of_its_user() {
+        let own = Account::current().unwrap();
+        let other = Account { uid: own.uid + 1, ..own.clone() };
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        // Only root can become another user.
+        _ = other.signal(child.id(), libc::SIGKILL);
+        own.signal(child.id(), libc::SIGTERM).unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGTERM));
+    }
 }
