@@ -10,7 +10,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
 
-pub use account::{Account, effective_uid, use_default_umask};
+pub(crate) use crate::base::sys::effective_uid;
+pub use account::{Account, use_default_umask};
 pub use writer::Writer;
 
 /// Linux's limit for one path.

@@ -12,7 +12,7 @@ use std::{env, io, iter, thread};
 use crate::base::sys;
 use crate::cli::program::PASSWORD_VARIABLE;
 use crate::storage::disk;
-use crate::tools::host::owner::{self, Owner, Resolved};
+use crate::tools::host::owner::{self, Account, Owner, Resolved};
 use crate::tools::host::{durable, processes};
 use crate::tools::operations::members::survey::POLL_INTERVAL;
 use crate::tools::operations::migration;
@@ -221,8 +221,8 @@ fn systemd_service(script: &Path) -> Option<Service> {
 impl User {
     fn current() -> io::Result<Self> {
         let (name, home) = sys::current_user().unwrap_or_default();
-        let process = fs::metadata("/proc/self")?;
-        Ok(Self { name, home, uid: process.uid(), gid: process.gid() })
+        let Account { uid, gid, .. } = Account::current()?;
+        Ok(Self { name, home, uid, gid })
     }
 
     /// `key` is a name or a UID.

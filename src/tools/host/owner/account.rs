@@ -15,11 +15,6 @@ const NOGROUP: u32 = 65_534;
 /// Linux's `NGROUPS_MAX`.
 const MAX_GROUPS: i32 = 65_536;
 
-pub fn effective_uid() -> u32 {
-    // SAFETY: the call has no arguments and cannot fail.
-    unsafe { libc::geteuid() }
-}
-
 /// Makes the files and directories that this process creates readable by the server's user.
 pub fn use_default_umask() {
     // SAFETY: the call has no pointers and cannot fail.
@@ -65,13 +60,13 @@ impl Account {
         self.gid == gid || self.groups.contains(&gid)
     }
 
-    fn current() -> io::Result<Self> {
+    pub fn current() -> io::Result<Self> {
         let mut groups = vec![0; MAX_GROUPS as usize];
         // SAFETY: `groups` has the stated number of elements.
         let (gid, count) =
             unsafe { (libc::getegid(), libc::getgroups(MAX_GROUPS, groups.as_mut_ptr())) };
         groups.truncate(checked(count)?);
-        Ok(Self { uid: effective_uid(), gid, groups })
+        Ok(Self { uid: sys::effective_uid(), gid, groups })
     }
 
     /// Runs `work` with only this user's permissions, in all threads. The real user remains root,
