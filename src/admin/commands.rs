@@ -22,7 +22,8 @@ use crate::base::log_level;
 use crate::config::Address;
 pub use backup::Backup;
 pub(crate) use backup::{GAP_DENIED, SNAPSHOT_DISABLED};
-use command::{Method, failure, respond};
+pub(crate) use command::ENSEMBLE_CHANGING;
+use command::{Method, failure, respond, transient_refusal};
 use fields::Fields;
 
 type Command = command::Command<Backup>;

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Call, Command, Method, listings};
+use super::{Call, Command, Method, listings, transient_refusal};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Request, Response};
 use crate::admin::json::Json;
@@ -141,7 +141,7 @@ fn close_session(call: &mut Call<'_, '_, '_>) -> Response {
     let existed = match context.status.request(|reply| Input::CloseSession(id, reply)) {
         Some(Ok(existed)) => existed,
         Some(Err(error)) => {
-            return call.failure(409, format!("Cannot close session {id:#x}: {error}"));
+            return transient_refusal(call.name, format!("Cannot close session {id:#x}: {error}"));
         }
         None => return call.failure(503, "The server is shutting down"),
     };

@@ -3,9 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Command, Method, failure, respond};
+use super::{Command, Method, failure, respond, transient_refusal};
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Request, Response};
+use crate::replica::TransferError;
 use crate::replica::driver::Input;
 
 pub(super) const COMMANDS: &[Command] = &[Command::privileged(&[NAME], Method::Post, |call| {
@@ -30,7 +31,14 @@ fn transfer_leadership(context: &AdminContext, request: &Request) -> Response {
     let successor = match begun {
         Some(Ok(successor)) => successor,
         Some(Err(error)) => {
-            return failure(409, NAME, format!("Cannot transfer leadership: {error}"));
+            use TransferError::*;
+            let message = format!("Cannot transfer leadership: {error}");
+            return match error {
+                NotLeader(_) | Busy | NotSynced(_) | NoSuccessor => {
+                    transient_refusal(NAME, message)
+                }
+                Disabled | LegacyVoter(_) | NotAVoter(_) => failure(409, NAME, message),
+            };
         }
         None => return failure(503, NAME, "The server is shutting down".to_owned()),
     };

@@ -6,7 +6,7 @@ mod settings;
 mod watchdog;
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
@@ -15,6 +15,7 @@ use crate::admin::Json;
 use crate::base::duration::parse_seconds;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::config::{QuorumConfig, ServerSpec};
+use crate::server::preflight::AddressWarning;
 use crate::tools::console::output::{Progress, Report, progress};
 use crate::tools::operations::members::change::{self, MAX_ID};
 use crate::tools::operations::members::health::{self, DIGEST_MISMATCHES, Findings};
@@ -25,6 +26,8 @@ use crate::tools::remote::retry::wait_until;
 use crate::tools::remote::{self, Admin, Disruption, Error, Remote, Result};
 use observer::Observer;
 use watchdog::Watchdog;
+
+const OWN_IP: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     name: "rehearse",
@@ -71,8 +74,9 @@ fn rehearse(arguments: &Arguments) -> Result<Report> {
     let limit = 2 * sync_limit + remote.timeout();
 
     let mut observer = Observer::prepare().map_err(local_failure)?;
-    let admin_port = configure(&observer, template, &survey.resolved_membership())?;
-    check(&observer)?;
+    let members = survey.resolved_membership();
+    let admin_port = configure(&observer, template, &members)?;
+    check(&observer, own_id(&members))?;
     progress(format_args!("Syncing an observer in {}", observer.dir.display()));
     let admin = &Admin::on_loopback(admin_port, remote.timeout());
     let watchdog = Watchdog::start(remote, survey, admin, u64::from(megabytes) << 20);
@@ -123,14 +127,14 @@ fn compare_digests(
     })
 }
 
-fn check(observer: &Observer) -> Result<()> {
+fn check(observer: &Observer, id: i64) -> Result<()> {
     let findings = observer.check().map_err(local_failure)?;
     // The observer's own address is a loopback address on purpose.
-    let applies = |line: &&str| !line.contains("Own hostname resolves to a loopback address");
+    let expected = AddressWarning::Loopback { id, host: OWN_IP.to_string(), ip: OWN_IP.into() };
+    let expected = format!("Warning: {expected}");
     findings
         .lines()
-        .filter(|line| line.starts_with("Warning: "))
-        .filter(applies)
+        .filter(|line| line.starts_with("Warning: ") && *line != expected)
         .for_each(progress);
     let errors: Vec<_> = findings.lines().filter_map(|line| line.strip_prefix("Error: ")).collect();
     if errors.is_empty() {
@@ -173,6 +177,12 @@ fn local_failure(error: io::Error) -> Error {
     Error::failed(format!("Cannot run an observer: {error}. Check TMPDIR"))
 }
 
+/// The higher id opens an election connection, so no member has to reach the observer.
+fn own_id(members: &QuorumConfig) -> i64 {
+    let highest = members.servers.keys().max().copied().unwrap_or(0);
+    MAX_ID.max(highest.saturating_add(1))
+}
+
 /// Writes the observer's files, and returns the port of its AdminServer.
 fn configure(observer: &Observer, mut template: Template, members: &QuorumConfig) -> Result<u16> {
     let mut files = template.files();
@@ -182,10 +192,8 @@ fn configure(observer: &Observer, mut template: Template, members: &QuorumConfig
     }
     let [quorum_port, election_port, client_port, admin_port] =
         free_ports().map_err(local_failure)?;
-    // The higher id opens an election connection, so no member has to reach this server.
-    let highest = members.servers.keys().max().copied().unwrap_or(0);
-    let id = MAX_ID.max(highest.saturating_add(1));
-    let line = format!("127.0.0.1:{quorum_port}:{election_port}:observer");
+    let id = own_id(members);
+    let line = format!("{OWN_IP}:{quorum_port}:{election_port}:observer");
     let own = ServerSpec::parse(id, &line, false).map_err(Error::failed)?;
     settings::set(&mut template, "dataDir", observer.dir.display());
     settings::set(&mut template, "dataLogDir", observer.dir.display());

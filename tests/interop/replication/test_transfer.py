@@ -89,6 +89,8 @@ def test_invalid_transfer(degraded, number, target, status, error):
     actual, response = transfer(degraded[number], target)
     assert actual == status
     assert error in response["error"]
+    is_transient = status == 409 and "not a voter" not in error
+    assert response.get("error_code") == ("ensemble_changing" if is_transient else None)
     assert (degraded[3].mode(), epoch(degraded[3])) == ("leader", before)
 
 
