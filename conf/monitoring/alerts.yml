@@ -192,6 +192,14 @@ groups:
             The latest snapshot failed
           metrics: failed_snapshots
           manual: reference/troubleshooting.md#disk-space-and-latency
+      - alert: IronKeeperSessionKeyNotSaved
+        expr: ironkeeper_alert{check="session_key_not_saved"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The server cannot save the session key. See the log
+          description: >-
+            The latest attempt to save the session key failed
+          manual: reference/session-secrets.md#if-a-server-cannot-save-the-key
       - alert: IronKeeperBackupBehind
         # The range outlasts a restart of all members, which forget a backup that has stopped.
         expr: time() - max by (job, namespace, directory)

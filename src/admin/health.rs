@@ -93,6 +93,7 @@ enum Alert {
     LowInodes,
     LowMemory,
     SnapshotFailures,
+    UnsavedSessionKey,
     SlowFsync,
     FollowerLag,
     TooManyClients,
@@ -127,6 +128,7 @@ impl Alert {
             | Self::RefusedWrites
             | Self::ClosedClientPort
             | Self::SnapshotFailures
+            | Self::UnsavedSessionKey
             | Self::SlowFsync
             | Self::FailedRenewal
             | Self::CertificateExpiry => None,
@@ -354,7 +356,7 @@ impl HealthSnapshot {
         &self,
         context: &AdminContext,
         node: Option<&ReplicaReport>,
-    ) -> [(&'static str, bool); 23] {
+    ) -> [(&'static str, bool); 24] {
         let mut alerts = self.alerts(&mut |_| false);
         alerts.extend(process_alerts(context, node));
         let has = |alert| alerts.contains_key(&alert);
@@ -376,6 +378,7 @@ impl HealthSnapshot {
             ("log_disk_low", log_disk_low),
             ("memory_low", has(Alert::LowMemory)),
             ("snapshot_failed", has(Alert::SnapshotFailures)),
+            ("session_key_not_saved", has(Alert::UnsavedSessionKey)),
             ("slow_fsync", has(Alert::SlowFsync)),
             ("follower_lag", has(Alert::FollowerLag)),
             ("clients_refused", has(Alert::RejectedClients) || has(Alert::TooManyClients)),
@@ -505,6 +508,8 @@ fn process_alerts(context: &AdminContext, node: Option<&ReplicaReport>) -> Vec<(
     alerts.extend(ignored.map(|text| (Alert::IgnoredData, text)));
     let discarded = node.and_then(|_| discarded_writes(context));
     alerts.extend(discarded.map(|text| (Alert::DiscardedWrites, text)));
+    let unsaved = node.and_then(|_| context.status.inspect(Replica::session_key_alert)?);
+    alerts.extend(unsaved.map(|text| (Alert::UnsavedSessionKey, text)));
     alerts.extend(closed_client_port(context).map(|text| (Alert::ClosedClientPort, text)));
     alerts.extend(blocked_quorum_ports(context).map(|text| (Alert::BlockedQuorumPorts, text)));
     let memory = MemoryUse::of(context, node.is_some()).alert();

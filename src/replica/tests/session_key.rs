@@ -1,6 +1,7 @@
 //! Which packets and settings change the session key. `tests/sim/session_key.rs` has whole changes.
 
 use super::*;
+use crate::storage::state::session_key::Stored;
 use crate::wire::identity::Identity;
 use crate::wire::session_key::{KeyReport, Phase, Secret, SessionKey, SessionSet};
 
@@ -174,14 +175,30 @@ fn no_client_gets_javas_password_while_a_restart_would_reject_it() {
     let mut bench = candidate(Some(key(Phase::On, 3)), |settings| settings.quorum = None);
     bench.step(Input::DeclineSessionKey);
     for _ in 0..2 {
-        bench.step(Input::SessionKeyOutdated);
+        bench.step(Input::SessionKeyStored(Stored::Outdated));
         bench.log_done();
         assert_eq!(own_key(&bench).phase, Phase::Stopping);
         bench.advance_to(bench.host.now.mono + 10_000);
         assert_eq!(own_key(&bench).phase, Phase::Stopping);
     }
+    bench.step(Input::SessionKeyStored(Stored::Current));
     bench.log_done();
     assert_eq!(own_key(&bench).phase, Phase::Off);
+}
+
+#[test]
+fn a_failed_save_is_an_alert_until_a_retry_succeeds() {
+    for stored in [Stored::Nothing, Stored::Outdated] {
+        let mut bench = candidate(None, |settings| settings.quorum = None);
+        assert_eq!(bench.replica().session_key_alert(), None);
+        bench.step(Input::SessionKeyStored(stored));
+        bench.log_done();
+        bench.advance_to(bench.host.now.mono + 10_000);
+        assert!(bench.replica().log.is_pending(LogMark::SessionKey), "{stored:?}");
+        assert!(bench.replica().session_key_alert().is_some(), "during the retry");
+        bench.step(Input::SessionKeyStored(Stored::Current));
+        assert_eq!(bench.replica().session_key_alert(), None);
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ VERDICTS = """
     snapshot_failed slow_fsync follower_lag certificate_expires sequence_numbers_low
     child_list_large forwarder_missing snapshots_not_purged later_data_ignored writes_discarded
     writes_refused certificate_expired certificate_renewal_failed
-    quorum_port_blocked client_port_closed
+    quorum_port_blocked client_port_closed session_key_not_saved
 """
 # The checks that may fail for a moment, and the seconds after which their rules fire.
 TOLERATED_CHECKS = {
