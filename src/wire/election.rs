@@ -3,10 +3,13 @@
 //! whatever a peer sends is a value or an error. Java: `QuorumCnxManager` (handshake, frames),
 //! `FastLeaderElection.Notification`, `QuorumPeer.ServerState`.
 
+use std::fmt;
 use std::io::{self, Read};
 
 use super::epoch_of;
+use super::identity::Identity;
 use super::jute::{DecodeError, Put, Reader, Result};
+use super::vote_extensions::Extensions;
 
 /// Largest frame, without its length (Java: `PACKETMAXSIZE`).
 pub const MAX_FRAME: usize = 512 * 1024;
@@ -16,6 +19,9 @@ pub const MAX_CONFIG_TEXT: usize = MAX_FRAME - 64;
 pub const MAX_ADDRESS_TEXT: usize = 2048;
 /// What an observer without an id of its own calls itself.
 pub const ANONYMOUS_OBSERVER: i64 = i64::MAX;
+/// The server ID in the handshake of a connection that only asks which process listens on an
+/// election port. The answer is eight bytes: [`Identity::instance`].
+pub(crate) const INSTANCE_QUERY: i64 = ANONYMOUS_OBSERVER - 1;
 
 /// First word of a handshake with one address. Negative: an id says "before 3.5".
 const PROTOCOL_V1: i64 = -65536;
@@ -155,7 +161,7 @@ impl ServerState {
 }
 
 /// A server's vote and state, told to another.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Notification {
     pub state: ServerState,
     /// The server voted for.
@@ -170,18 +176,63 @@ pub struct Notification {
     pub version: i32,
     /// The sender's committed configuration, from version 2 on.
     pub config: Option<String>,
+    /// Boxed, because every input and output of a replica has the size of the largest.
+    pub extensions: Box<Extensions>,
+}
+
+/// Shows the extensions as the lines that are sent, which keeps a trace of votes short.
+impl fmt::Debug for Notification {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Notification")
+            .field("state", &self.state)
+            .field("leader", &self.leader)
+            .field("zxid", &self.zxid)
+            .field("election_epoch", &self.election_epoch)
+            .field("peer_epoch", &self.peer_epoch)
+            .field("version", &self.version)
+            .field("config", &self.text())
+            .finish()
+    }
+}
+
+impl Identity {
+    /// A notification without a vote. Only a peer that has sent an identity may read it. `Looking`
+    /// asks for a connection, and `Observing` rejects one.
+    pub fn notice(&self, state: ServerState) -> Notification {
+        Notification {
+            state,
+            leader: i64::MIN,
+            zxid: 0,
+            election_epoch: 0,
+            peer_epoch: 0,
+            version: NOTIFICATION_VERSION,
+            config: Some(String::new()),
+            extensions: Box::new(Extensions { identity: Some(*self), ..Extensions::default() }),
+        }
+    }
 }
 
 impl Notification {
+    /// Whether this is an [`Identity::notice`], and so has no vote.
+    pub(crate) fn is_notice(&self) -> bool {
+        self.config.as_deref() == Some("")
+    }
+
+    /// The configuration, followed by the extensions.
+    fn text(&self) -> Option<String> {
+        self.config.as_ref().map(|config| self.extensions.encode(config, MAX_CONFIG_TEXT))
+    }
+
     /// The frame's content, in the newest format (which older servers read too).
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(44 + self.config.as_ref().map_or(0, String::len));
+        let text = self.text().unwrap_or_default();
+        let mut out = Vec::with_capacity(44 + text.len());
         out.put_i32(self.state as i32);
         for v in [self.leader, self.zxid, self.election_epoch, self.peer_epoch] {
             out.put_i64(v);
         }
         out.put_i32(NOTIFICATION_VERSION);
-        out.put_buffer(Some(self.config.as_deref().unwrap_or_default().as_bytes()));
+        out.put_buffer(Some(text.as_bytes()));
         out
     }
 
@@ -197,14 +248,16 @@ impl Notification {
             40 => (r.i64()?, 0),
             _ => (r.i64()?, r.i32()?),
         };
-        let config = match version {
+        let (config, extensions) = match version {
             i32::MIN..=1 => None,
             _ => match r.buffer()? {
                 None => return Err(DecodeError::UnreasonableLength(-1)),
-                Some(text) => Some(String::from_utf8_lossy(text).into_owned()),
+                Some(text) => Some(Extensions::decode(&String::from_utf8_lossy(text))),
             },
-        };
-        Ok(Self { state, leader, zxid, election_epoch, peer_epoch, version, config })
+        }
+        .unzip();
+        let extensions = Box::new(extensions.unwrap_or_default());
+        Ok(Self { state, leader, zxid, election_epoch, peer_epoch, version, config, extensions })
     }
 }
 
@@ -329,6 +382,7 @@ mod tests {
             peer_epoch: 0,
             version: 2,
             config: Some(CONFIG.to_string()),
+            extensions: Box::default(),
         }
     }
 
@@ -350,8 +404,9 @@ mod tests {
     fn a_frame_has_room_for_the_longest_configuration() {
         let version = format!("version={:x}", i64::MAX);
         let longest = "x".repeat(MAX_CONFIG_TEXT - "version=0".len()) + &version;
+        let notice = Identity::default().notice(ServerState::Looking);
         let mut out = Vec::new();
-        write_frame(&Notification { config: Some(longest), ..notification() }.to_bytes(), &mut out);
+        write_frame(&Notification { config: Some(longest), ..notice }.to_bytes(), &mut out);
         assert!(read_frame(&mut &out[..]).is_ok());
     }
 

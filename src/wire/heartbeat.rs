@@ -3,13 +3,9 @@
 //! A master (a leader or an observer master) offers heartbeats in the data of a PING, which Java
 //! ignores. It sends the other packets only after the learner has answered.
 
-use super::data_report::{attach, take};
-use super::election::Notification;
 use super::jute::{Put, Reader, Record, Result};
 use super::quorum::{QuorumPacket, packet};
 
-const IN_VOTE: &str = "\n#heartbeat ";
-const REPLY_IN_VOTE: &str = "\n#reply ";
 const OFFER_LEN: usize = 24;
 /// A reply stays below 1,024 bytes, which every `jute.maxbuffer` allows between servers.
 const MAX_ALERT_LEN: usize = 500;
@@ -44,26 +40,46 @@ impl Heartbeat {
         let is_offer = packet.kind == packet::PING && packet.payload().len() == OFFER_LEN;
         if is_offer || packet.kind == packet::HEARTBEAT { packet.decode().ok() } else { None }
     }
+}
 
-    /// For a link that lags. `offered_at` is `sent_at` of its offer, which identifies the link.
-    pub fn attach_to(self, offered_at: i64, vote: &mut Notification) {
-        if let Self { sent_at, echo: Some(echo), allowance, lease_age: Some(age) } = self {
-            attach(vote, &format!("{IN_VOTE}{offered_at} {sent_at} {echo} {allowance} {age}"));
-        }
+/// A heartbeat that is repeated in a vote, because its link lags.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OvertakingHeartbeat {
+    /// `sent_at` of the offer on the link, which identifies that link.
+    pub offered_at: i64,
+    sent_at: i64,
+    echo: i64,
+    allowance: i64,
+    lease_age: i64,
+}
+
+impl OvertakingHeartbeat {
+    /// `None` unless the heartbeat has an echo and a lease.
+    pub fn new(heartbeat: Heartbeat, offered_at: i64) -> Option<Self> {
+        let Heartbeat { sent_at, echo, allowance, lease_age } = heartbeat;
+        Some(Self { offered_at, sent_at, echo: echo?, allowance, lease_age: lease_age? })
     }
 
-    pub fn take_from(vote: &mut Notification) -> Option<(Self, i64)> {
-        let line = take(vote, IN_VOTE)?;
+    pub fn heartbeat(self) -> Heartbeat {
+        let Self { sent_at, echo, allowance, lease_age, .. } = self;
+        Heartbeat { sent_at, echo: Some(echo), allowance, lease_age: Some(lease_age) }
+    }
+
+    pub(super) fn to_line(self) -> String {
+        let Self { offered_at, sent_at, echo, allowance, lease_age } = self;
+        format!("{offered_at} {sent_at} {echo} {allowance} {lease_age}")
+    }
+
+    pub(super) fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
         let mut next = || valid_time(fields.next()?.parse().ok()?);
-        let offered_at = next()?;
-        let heartbeat = Self {
+        Some(Self {
+            offered_at: next()?,
             sent_at: next()?,
-            echo: Some(next()?),
+            echo: next()?,
             allowance: next()?,
-            lease_age: Some(next()?),
-        };
-        Some((heartbeat, offered_at))
+            lease_age: next()?,
+        })
     }
 }
 
@@ -86,7 +102,7 @@ impl HeartbeatReply {
 /// A reply that is repeated in a vote, with all the activity that it overtakes on the link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OvertakingReply {
-    /// Identifies the link, as in [`Heartbeat::attach_to`].
+    /// Identifies the link, as in [`OvertakingHeartbeat`].
     pub offered_at: i64,
     pub reply: HeartbeatReply,
     /// How far the horizon of an observer master is behind.
@@ -95,16 +111,14 @@ pub(crate) struct OvertakingReply {
 }
 
 impl OvertakingReply {
-    /// A vote that would be too large gets none of it.
-    pub fn attach_to(&self, vote: &mut Notification) {
+    pub(super) fn to_line(&self) -> String {
         let Self { offered_at, reply: HeartbeatReply { sent_at, echo }, lag, activity } = self;
-        let mut line = format!("{REPLY_IN_VOTE}{offered_at} {sent_at} {echo} {lag}");
+        let mut line = format!("{offered_at} {sent_at} {echo} {lag}");
         line.extend(activity.iter().map(|(session, ms)| format!(" {session}:{ms}")));
-        attach(vote, &line);
+        line
     }
 
-    pub fn take_from(vote: &mut Notification) -> Option<Self> {
-        let line = take(vote, REPLY_IN_VOTE)?;
+    pub(super) fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
         let mut next = || valid_time(fields.next()?.parse().ok()?);
         let offered_at = next()?;
@@ -175,20 +189,6 @@ mod tests {
         for (heartbeat, kind) in [(offer, packet::PING), (beat, packet::HEARTBEAT)] {
             let packet = heartbeat.to_packet();
             assert_eq!((packet.kind, packet.decode().ok()), (kind, Some(heartbeat)));
-        }
-    }
-
-    #[test]
-    fn a_reply_in_a_vote_arrives_with_all_its_activity_or_not_at_all() {
-        for (sessions, suffix, arrives) in [(2, "", true), (2, " 7:", false), (30_000, "", false)] {
-            let mut vote = Notification::from_bytes(&[0; 28]).unwrap();
-            vote.config = Some(String::new());
-            let reply = HeartbeatReply { sent_at: 2, echo: 3 };
-            let activity = vec![(i64::MIN, 4_000); sessions];
-            let sent = OvertakingReply { offered_at: 1, reply, lag: 4, activity };
-            sent.attach_to(&mut vote);
-            attach(&mut vote, suffix);
-            assert_eq!(OvertakingReply::take_from(&mut vote), arrives.then_some(sent));
         }
     }
 

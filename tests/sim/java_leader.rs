@@ -25,10 +25,7 @@ fn error_at(zxid: i64) -> i64 {
 
 /// Removes the data report, which Java's votes lack.
 pub fn imitate_vote(vote: &mut Notification) {
-    if let Some(config) = &mut vote.config {
-        let lines = config.split('\n').filter(|line| !line.starts_with("#data "));
-        *config = Vec::from_iter(lines).join("\n");
-    }
+    vote.extensions.report = None;
 }
 
 pub fn imitate_packet(sent: &mut QuorumPacket) {

@@ -8,15 +8,15 @@ use super::{MeshEvent, Shared, dial, lock};
 use crate::config::Address;
 use crate::quorum::admission::Verdict::{Disconnect, Distrust};
 use crate::transport::stream::Stream;
-use crate::wire::election::{Notification, ServerState, read_frame, write_frame};
-use crate::wire::identity::{INSTANCE_QUERY, Identity};
+use crate::wire::election::{INSTANCE_QUERY, Notification, ServerState, read_frame, write_frame};
+use crate::wire::identity::Identity;
 
 /// How long to wait for a peer's first notification. Java may send none.
 const FIRST_NOTIFICATION: Duration = Duration::from_millis(400);
 
 /// The identities of this server and of the sender of a notification, if both have one.
 fn identities(shared: &Shared, sid: i64, vote: &Notification) -> Option<(Identity, Identity)> {
-    own_identity(shared, sid).zip(Identity::take_from(&mut vote.clone()))
+    own_identity(shared, sid).zip(vote.extensions.identity)
 }
 
 fn own_identity(shared: &Shared, sid: i64) -> Option<Identity> {

@@ -17,8 +17,7 @@ use crate::config::{Address, WILDCARD};
 use crate::peer::security::PeerAcceptor;
 use crate::transport::Listener;
 use crate::transport::stream::Stream;
-use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake};
-use crate::wire::identity::INSTANCE_QUERY;
+use crate::wire::election::{ANONYMOUS_OBSERVER, Handshake, INSTANCE_QUERY};
 
 pub(super) fn start(shared: Arc<Shared>) -> io::Result<Listener> {
     let config = &shared.config;

@@ -76,6 +76,7 @@ fn vote(leader: i64) -> Notification {
         peer_epoch: 1,
         version: 2,
         config: Some("version=0".into()),
+        extensions: Box::default(),
     }
 }
 

@@ -114,6 +114,7 @@ mod tests {
             peer_epoch: 1,
             version: 2,
             config,
+            extensions: Box::default(),
         }
     }
 

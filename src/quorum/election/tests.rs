@@ -60,6 +60,7 @@ pub(super) fn says(state: ServerState, leader: i64) -> Notification {
         peer_epoch: 5,
         version: 2,
         config: None,
+        extensions: Box::default(),
     }
 }
 
@@ -712,6 +713,7 @@ fn zookeeper_3769_extreme_notifications_do_not_stop_the_election() {
             version: [i32::MIN, 0, 1, 2, i32::MAX][random.below(5)],
             config: [None, Some("version=".into()), Some("group.1=1".into())][random.below(3)]
                 .clone(),
+            extensions: Box::default(),
         };
         step_at(&mut election, Event::Received { from: values[random.below(7)], notification }, i);
         if random.below(10) == 0 {

@@ -46,6 +46,7 @@ fn send_zxid(
         peer_epoch: 1,
         version: 2,
         config: None,
+        extensions: Box::default(),
     };
     to.heard(leader, &vote, Some(report), verifier);
     to.detect_replacement(verifier);
@@ -180,6 +181,7 @@ fn a_joining_voter_supports_the_candidate_of_a_java_server() {
             peer_epoch,
             version: 2,
             config: None,
+            extensions: Box::default(),
         };
         joiner.heard(2, &vote, None, &four);
         assert_eq!(joiner.abstention(&four), expected, "{vote:?}");
@@ -309,6 +311,7 @@ fn own_vote(sid: i64, peer_epoch: i64, zxid: i64) -> Notification {
         peer_epoch,
         version: 2,
         config: None,
+        extensions: Box::default(),
     }
 }
 

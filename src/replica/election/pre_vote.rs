@@ -154,24 +154,24 @@ impl Replica {
             || self.divergence.abstention(cx.now.mono).is_some()
     }
 
-    pub(super) fn attach_status(&mut self, to: i64, vote: &mut Notification, cx: Cx<'_>) {
+    /// The status in the next vote for server `to`. A legacy server gets none.
+    pub(super) fn next_status_for(&mut self, to: i64, cx: Cx<'_>) -> Option<PeerStatus> {
+        self.failover.as_ref()?;
         self.update_connectivity(cx);
         let has_fast_failover = self.has_fast_failover();
         let is_shunned = self.divergence.shunned(cx.now.mono).contains_key(&to);
-        let Some(failover) = &mut self.failover else { return };
-        if !failover.is_legacy(to) {
-            let mut status = failover.connectivity.next_status(to, &failover.timeouts);
-            // With a legacy voter, this server uses no exclusion. A peer that has not heard of that
-            // voter yet still does, and must not exclude this server.
-            status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
-            status.yields &= has_fast_failover;
-            status.wants_reply &= has_fast_failover;
-            // A shunned server must not count on this vote, or a better one would yield to it.
-            if is_shunned {
-                status.log = Abstention::Total.vote();
-            }
-            status.attach_to(vote);
+        let failover = self.failover.as_mut().filter(|failover| !failover.is_legacy(to))?;
+        let mut status = failover.connectivity.next_status(to, &failover.timeouts);
+        // With a legacy voter, this server uses no exclusion. A peer that has not heard of that
+        // voter yet still does, and must not exclude this server.
+        status.can_lead |= !has_fast_failover && status.phase != Phase::Serving;
+        status.yields &= has_fast_failover;
+        status.wants_reply &= has_fast_failover;
+        // A shunned server must not count on this vote, or a better one would yield to it.
+        if is_shunned {
+            status.log = Abstention::Total.vote();
         }
+        Some(status)
     }
 
     /// Processes the status in a vote, before the vote is counted.

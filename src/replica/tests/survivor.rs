@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::wire::data_report::Condition;
-use crate::wire::peer_status::PeerStatus;
 
 fn leading_alone() -> Bench {
     let state = in_condition(Condition::Survivor);
@@ -29,7 +28,7 @@ fn a_survivor_commits_writes_alone_and_raises_an_alert() {
 /// Peers would follow it on its own word, and it accepts no learners.
 #[test]
 fn a_survivor_that_leads_alone_does_not_claim_a_quorum() {
-    let status = PeerStatus::take_from(&mut leading_alone().vote_to(1)).unwrap();
+    let status = leading_alone().vote_to(1).extensions.status.unwrap();
     assert!(!status.can_lead);
 }
 
