@@ -9,9 +9,10 @@ use std::sync::Arc;
 use super::observation::violation;
 use super::sync_plan::LearnerLog;
 use crate::wire::quorum::{
-    ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_UNDOES, PROTOCOL_VERSION, QuorumPacket,
-    SessionTouch, packet, read_touches,
+    ForwardedRequest, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, QuorumPacket, SessionTouch,
+    packet, read_touches,
 };
+use crate::wire::support::Support;
 use crate::wire::{Record, counter_of, epoch_start};
 
 /// A learner's connection; never used again while the process lives.
@@ -57,7 +58,7 @@ const INSTALL_FACTOR: i64 = 10;
 pub(super) struct Learner {
     pub sid: i64,
     pub observer: bool,
-    /// See [`PROTOCOL_UNDOES`].
+    /// See [`Support::undo`].
     pub undoes: bool,
     /// The last transaction in its log, if it has told.
     pub last_zxid: Option<i64>,
@@ -271,7 +272,7 @@ pub(super) fn introduce(
     let learner = learners.get_mut(&link).ok_or("connection already closed")?;
     learner.sid = who.sid;
     learner.observer = info.kind == packet::OBSERVERINFO;
-    learner.undoes = who.protocol_version >= PROTOCOL_UNDOES;
+    learner.undoes = Support::of_learner(&who, info).undo;
     learner.last_zxid = who.last_zxid;
     learner.stage = Stage::AwaitsEpoch;
     Ok(older)
