@@ -85,18 +85,19 @@ pub struct KeyReport {
     pub declines: bool,
     /// In `Starting`, their local sessions that have Java's password.
     pub exempt: SessionSet,
-    /// Those that accept the passwords of an earlier secret. 0.10.0 does not, and omits the field.
-    pub rotation_support: Vec<i64>,
+    /// All the servers that the report is about, whether or not they have saved their version.
+    /// A leader of release 0.11.0 chooses a new secret only if this list has every member.
+    pub subjects: Vec<i64>,
 }
 
 impl KeyReport {
-    /// From a server that resumes no session. Any other report names its sender in a list.
+    /// From a server that resumes no session. Any other report has its sender as a subject.
     pub const BYSTANDER: Self = Self {
         version: 0,
         servers: Vec::new(),
         declines: true,
         exempt: SessionSet(Vec::new()),
-        rotation_support: Vec::new(),
+        subjects: Vec::new(),
     };
 }
 
@@ -104,8 +105,7 @@ impl Record for KeyReport {
     fn read(r: &mut Reader<'_>) -> Result<Self> {
         let (version, servers) = (r.i64()?, r.record()?);
         let (declines, exempt) = (r.bool()?, r.record()?);
-        let rotation_support = if r.is_empty() { Vec::new() } else { r.record()? };
-        Ok(Self { version, servers, declines, exempt, rotation_support })
+        Ok(Self { version, servers, declines, exempt, subjects: r.record()? })
     }
 
     fn write(&self, out: &mut Vec<u8>) {
@@ -113,7 +113,7 @@ impl Record for KeyReport {
         self.servers.write(out);
         out.put_bool(self.declines);
         self.exempt.write(out);
-        self.rotation_support.write(out);
+        self.subjects.write(out);
     }
 }
 
@@ -199,6 +199,16 @@ mod tests {
         let key = SessionKey { secret: Secret([9; 32]), version: 3, phase: Phase::On, exempt };
         assert!(key.to_bytes().len() <= 1_024);
         assert_eq!(SessionKey::from_bytes(&key.to_bytes()), Ok(key));
+    }
+
+    /// Without its subjects, this report would be that of a bystander.
+    #[test]
+    fn a_report_ends_with_its_subjects() {
+        let report = KeyReport { subjects: vec![2], ..KeyReport::BYSTANDER };
+        let bytes =
+            [&[0; 12][..], &[1], &[0; 4], &1i32.to_be_bytes(), &2i64.to_be_bytes()].concat();
+        assert_eq!(report.to_bytes(), bytes);
+        assert_eq!(KeyReport::from_bytes(&bytes), Ok(report));
     }
 
     #[test]

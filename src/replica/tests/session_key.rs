@@ -3,7 +3,7 @@
 use super::*;
 use crate::storage::state::session_key::Stored;
 use crate::wire::identity::Identity;
-use crate::wire::session_key::{KeyReport, Phase, Secret, SessionKey, SessionSet};
+use crate::wire::session_key::{Phase, Secret, SessionKey, SessionSet};
 
 fn key(phase: Phase, version: i64) -> SessionKey {
     SessionKey { secret: Secret([9; 32]), version, phase, exempt: SessionSet::default() }
@@ -23,16 +23,6 @@ fn with_key(stored: Option<SessionKey>) -> impl FnOnce(Setup, &mut DataTree) -> 
 /// The sole voter, before it is established.
 fn candidate(stored: Option<SessionKey>, change: impl FnOnce(&mut ReplicaSettings)) -> Bench {
     Bench::prepared(1, &config("observer", 0), change, with_key(stored))
-}
-
-/// Connects and syncs a learner that supports the key.
-fn add_learner(bench: &mut Bench, kind: i32, sid: i64) {
-    let mut info = learner_info(kind, sid);
-    Identity { sid, supports_session_key: true, ..Identity::default() }.append_to(&mut info);
-    bench.step(Input::LearnerConnected { link: LEARNER });
-    bench.hear(LEARNER, info);
-    bench.hear(LEARNER, QuorumPacket::new(packet::ACKEPOCH, 0, 0i32.to_be_bytes()));
-    bench.hear(LEARNER, QuorumPacket::bare(packet::ACK, epoch_start(EPOCH)));
 }
 
 /// Whether a server without the key is refused now.
@@ -109,27 +99,13 @@ fn a_wrong_password_is_refused_and_leaves_the_session_connected() {
 }
 
 #[test]
-fn a_drain_chooses_a_new_secret_only_if_every_server_accepts_earlier_passwords() {
-    // The last field of a report is missing in those of 0.10.0.
-    const LAST_FIELD_BYTES: usize = 12;
-    for (observer, omitted, rotates) in
-        [(Some(2), 0, true), (Some(2), LAST_FIELD_BYTES, false), (None, 0, false)]
-    {
-        let mut bench = candidate(Some(key(Phase::On, 3)), |_| {});
-        bench.establish_alone();
-        observer.inspect(|sid| add_learner(&mut bench, packet::OBSERVERINFO, *sid));
-        bench.step(Input::DeclineSessionKey);
-        if let Some(sid) = observer {
-            let (servers, rotation_support) = (vec![sid], vec![sid]);
-            let report = KeyReport { version: 4, servers, rotation_support, ..Default::default() };
-            let mut bytes = report.to_bytes();
-            bytes.truncate(bytes.len() - omitted);
-            bench.hear(LEARNER, QuorumPacket::new(packet::KEY_REPORT, 0, bytes));
-        }
-        bench.log_done();
-        assert_eq!(own_key(&bench).phase, Phase::Off);
-        assert_eq!(own_key(&bench).secret != Secret([9; 32]), rotates, "{observer:?} {omitted}");
-    }
+fn a_drain_chooses_a_new_secret_although_a_member_is_absent() {
+    let mut bench = candidate(Some(key(Phase::On, 3)), |_| {});
+    bench.establish_alone();
+    bench.step(Input::DeclineSessionKey);
+    bench.log_done();
+    assert_eq!(own_key(&bench).phase, Phase::Off);
+    assert_ne!(own_key(&bench).secret, Secret([9; 32]));
 }
 
 #[test]
