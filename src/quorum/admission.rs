@@ -77,7 +77,7 @@ pub(crate) fn judge(own: &Identity, sid: i64, peer: Option<&Identity>, vote: Evi
     let is_same_epoch = epoch.is_some() && epoch == peer.epoch_without_id();
     // Normally each server's line for the other must reach it. Here one of the two is enough.
     let needs_one_line = match (own.lists_peer(), peer.lists_peer()) {
-        // Both have served together before an upgrade gave them identities, despite a wrong line.
+        // Both have served together under Java, which stores no ID, despite a wrong line.
         (true, true) => has_served && is_same_epoch,
         // This server may be new, so that the peer has no line for it yet.
         (true, false) => !own.is_bound(),
@@ -193,8 +193,7 @@ impl Identity {
         let is_related = self.is_related_to(peer);
         let peer_was_down = own.previous.is_some() && peer.current_epoch < own.epoch;
         match (self.is_copy, peer.is_copy) {
-            // Release 0.4.0 forgets the first ID at the second change.
-            (false, false) => is_related || self.is_moved && peer_was_down,
+            (false, false) => is_related,
             // The peer looks like a copy because the whole ensemble moved while it was down. With
             // its earlier epoch it cannot win an election.
             (_, true) => is_related && peer_was_down,
@@ -210,7 +209,7 @@ impl Identity {
     }
 
     /// This server's epoch, if it has no ID and has not moved: it is new, or has just been
-    /// upgraded.
+    /// migrated from Java.
     fn epoch_without_id(&self) -> Option<i64> {
         (self.ensemble.is_none() && !self.is_moved).then_some(self.current_epoch)
     }

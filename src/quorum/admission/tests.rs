@@ -46,7 +46,7 @@ fn two_servers_agree_on_whether_they_vote_together() {
         ("a new address in both configurations", moved(server(2, 1, Some(X))), true),
         ("a quorum that moved while the member was down", server(2, 1, Some(COPY)), true),
         ("a survivor that fails back", edited(server(2, 1, Some(COPY))), true),
-        ("a survivor of two edits on 0.4.0", edited(server(2, 1, Some(twice))), true),
+        ("an unrelated survivor of an edit", edited(server(2, 1, Some(twice))), false),
         ("a survivor from Java", edited(Identity { current_epoch: 5, ..server(2, 1, None) }), true),
         ("another ensemble with the same lines", server(2, 1, Some(twice)), false),
         ("another ensemble with a common line", edited(server(2, 1, Some(UNRELATED))), false),
