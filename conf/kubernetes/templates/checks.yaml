@@ -21,9 +21,6 @@
 {{- if not (has $values.podAntiAffinityPreset (list "soft" "hard" "")) }}
 {{- fail "podAntiAffinityPreset must be soft, hard or empty" }}
 {{- end }}
-{{- if ($values.auth.session).existingSecret }}
-{{- fail "auth.session.existingSecret is no longer supported: the session key replaces it. To keep the open sessions, add the line 'java' to the end of that secret's file, and restart the pods on their previous release. Then upgrade without this value" }}
-{{- end }}
 {{- if regexMatch "(^|/)bitnami(legacy)?/zookeeper$" $values.image.repository }}
 {{- fail "image.repository names Bitnami's image. Set it to IronKeeper's" }}
 {{- end }}
