@@ -21,6 +21,7 @@ use crate::quorum::learner::{
     LearnerCore, LearnerOutput, LearnerSettings, LogState, proposed_config,
 };
 use crate::quorum::observation::{Rule, violation};
+use crate::quorum::session_key::KeyInput;
 use crate::wire::data_report::Condition;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::{PacketBatch, QuorumPacket, SessionTouch, packet, write_touches};
@@ -183,14 +184,18 @@ impl Replica {
                     continue;
                 }
                 (packet::IDENTITY, Role::Following(_)) => {
-                    self.on_master_identity(&packet, out);
+                    self.on_master_identity(&packet, cx, out);
                     continue;
                 }
                 (packet::SESSION_KEY, Role::Following(_)) => {
-                    self.on_masters_key(&packet, cx, out);
+                    if let Ok(key) = packet.decode() {
+                        self.step_key(KeyInput::MastersKey(key), cx, out);
+                    }
                     continue;
                 }
-                (packet::NEWLEADER, Role::Following(_)) => self.on_key_due(cx, out),
+                (packet::NEWLEADER, Role::Following(_)) => {
+                    self.step_key(KeyInput::NewLeader, cx, out)
+                }
                 (packet::DIFF, Role::Following(_)) => {
                     log::info!("Getting a diff from the leader {:#x}", packet.zxid);
                     self.apply_uncommitted(i64::MAX, out);

@@ -5,6 +5,7 @@ use super::Failover;
 use crate::quorum::deadlines::Deadlines;
 use crate::quorum::failure_detector::{LearnerMonitor, MasterMonitor};
 use crate::quorum::leader::LinkId;
+use crate::quorum::session_key::KeyInput;
 use crate::replica::outputs::close_learner;
 use crate::replica::{Cx, Outputs, Replica, Role};
 use crate::session::lease::{CHECK_MS, LEASE_MS, OVERDUE_MS};
@@ -95,11 +96,12 @@ impl Replica {
         &mut self,
         link: LinkId,
         packet: &QuorumPacket,
+        cx: Cx<'_>,
         out: &mut Outputs,
     ) {
         if packet.kind == packet::NEWLEADER {
             self.on_history_sent(link, out);
-            self.send_key(link, out);
+            self.step_key(KeyInput::HistorySent { link }, cx, out);
         }
         out.send(link, packet);
         let (Some(failover), packet::UPTODATE) = (&self.failover, packet.kind) else { return };

@@ -62,7 +62,9 @@ impl Replica {
     ) {
         let following = self.role.following();
         match output {
-            ObserverMasterOutput::Send { link, packet } => self.send_to_learner(link, &packet, out),
+            ObserverMasterOutput::Send { link, packet } => {
+                self.send_to_learner(link, &packet, cx, out)
+            }
             ObserverMasterOutput::Broadcast { links, packet } => out.broadcast(links, &packet),
             ObserverMasterOutput::Close { link, reason } => close_learner(link, &reason, out),
             ObserverMasterOutput::FindHistory { link, peer } => {

@@ -43,7 +43,9 @@ impl Replica {
             self.identity.iter().for_each(|tracker| tracker.save_again(out));
             self.epochs.rewrite_files(&mut self.log, out);
         }
-        self.save_key(out);
+        if let Some(key) = self.key.begin_save() {
+            self.save_key(key, out);
+        }
         true
     }
 
