@@ -555,12 +555,22 @@ fn refused_writes(context: &AdminContext) -> Option<String> {
 /// This alert lasts until the operator removes the files that have those writes.
 fn discarded_writes(context: &AdminContext) -> Option<String> {
     let alert = context.status.inspect(Replica::discarded_writes_alert)??;
-    let files = || set_aside::inventory(&RealDisk, &conf::layout(&context.config));
-    if disk_calls::stall().is_none() && files().is_empty() {
+    (!is_set_aside_removed(context)).then_some(alert)
+}
+
+/// False while the disk is stalled, since looking for the files would block.
+fn is_set_aside_removed(context: &AdminContext) -> bool {
+    disk_calls::stall().is_none()
+        && set_aside::inventory(&RealDisk, &conf::layout(&context.config)).is_empty()
+}
+
+/// Lets the member state forget discarded writes once their files are removed, so that later
+/// set-aside files do not bring the alert back.
+fn forget_removed_writes(context: &AdminContext) {
+    let has_discarded = context.status.inspect(Replica::discarded_writes_alert).flatten().is_some();
+    if has_discarded && is_set_aside_removed(context) {
         context.status.notify(Input::SetAsideRemoved);
-        return None;
     }
-    Some(alert)
 }
 
 /// Starts the thread that samples the history and logs alerts. It runs until the process exits.
@@ -586,6 +596,7 @@ pub fn start(context: Arc<AdminContext>) -> io::Result<()> {
             let node = context.status.inspect(Replica::report);
             if let Some(node) = &node {
                 context.history().last_seen.record(node, context.status.now());
+                forget_removed_writes(&context);
             }
             context.status.notify(Input::Alert(alert_for_master(&context, node.as_ref())));
             for (alert, text) in alerts(&context, node.as_ref(), &mut |_| true) {

@@ -202,6 +202,8 @@ def test_removing_the_set_aside_files_accepts_the_loss(lab):
     outage.assert_healthy()
 
     # Later files have nothing to do with those writes.
+    state = outage.survivor.version_2 / "memberState"
+    zk.wait_for("the next health check", lambda: "\ndiscarded=0\n" in state.read_text())
     (outage.survivor.version_2 / "truncated.20270101-000000.log.1").write_text("other")
     assert operator_commands.run("set-aside", "list", outage.survivor.config_file()).stdout
     assert DISCARDED not in alerts(outage.survivor)
