@@ -11,3 +11,4 @@ mod corruption;
 mod formats;
 mod golden;
 mod power_loss;
+mod starts;
