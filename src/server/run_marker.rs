@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-pub(crate) const FILE_NAME: &str = "ironkeeper.running";
+pub(crate) use crate::storage::layout::RUN_MARKER as FILE_NAME;
 
 /// An empty file in `dataDir`, which a clean stop removes and a crash leaves behind.
 pub(super) struct RunMarker {

@@ -8,9 +8,13 @@ use super::*;
 use crate::storage::log_reader::RawTxn;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
 use crate::storage::offline::restore::Restore;
+use crate::storage::recovery::Flaw;
+use crate::storage::state::{Mode, epoch_floor, last_log, member_state};
 use crate::storage::tests::run_batch;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RealDisk, SnapshotOptions, TxnLog};
+use crate::storage::{disk, layout, set_aside};
 use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
+use crate::wire::data_report::Condition;
 use crate::wire::txn::CreateTxn;
 use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
 
@@ -238,7 +242,10 @@ fn an_interrupted_restore_never_replaces_what_java_has_written_since() {
             break;
         }
         member.disk.crash(Unsynced::Kept);
-        if member.dir().has("snapshot.0") && member.dir().has("log.100000001") {
+        if ["snapshot.0", "log.100000001"]
+            .iter()
+            .all(|it| member.disk.stat(&member.path(it)).is_ok())
+        {
             unfinished += u32::from(set_aside::is_in_progress(&member.disk, &member.layout));
             member.run_java(2, 0);
             assert_eq!(member.open(), (Condition::Intact, 0x2_0000_0001), "{operations}");
@@ -493,8 +500,8 @@ fn a_matching_digest_withdraws_an_earlier_mismatch() {
 
 #[test]
 fn a_disk_error_does_not_let_an_obsolete_restore_replace_what_java_has_written() {
-    // The rename that cancels the restore, and its sync.
-    for operations in [1, 2] {
+    // The rename that cancels the restore, and its sync. Four operations probe the directories.
+    for operations in [5, 6] {
         let mut member = Member::new();
         member.run_java(1, 0);
         member
@@ -645,7 +652,7 @@ fn epoch_boundaries_count_unless_a_log_begins_in_an_epoch_that_the_watermark_doe
         watermark.add_boundary(0x1_0000_0004, 0x2_0000_0001);
         watermark.save(&member.disk, &member.layout).unwrap();
         member.run_java(newest_epoch, 0);
-        let loaded = member.dir().readable_watermark();
+        let loaded = Watermark::load_for_replay(&member.disk, &member.layout).unwrap();
         assert_eq!(loaded.has_gap(0x1_0000_0003, 0x2_0000_0001), has_gap, "{zxid:#x}");
     }
 }

@@ -1,7 +1,7 @@
 //! `acceptedEpoch` and `currentEpoch`: what this server has promised, one decimal number a file.
 //! Java: `QuorumPeer.{read,write}LongToFile`, `loadDataBase`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::damage::Damage;
 use super::disk::{self, Disk};
@@ -34,6 +34,25 @@ pub fn read(disk: &dyn Disk, snap_dir: &Path, name: &str) -> Result<Option<i64>>
     }
 }
 
+/// A leader could not choose a later epoch than one that is out of range.
+fn is_valid(epoch: i64) -> bool {
+    (-1..i64::from(i32::MAX)).contains(&epoch)
+}
+
+pub(super) fn valid_or_zero(epoch: Option<i64>) -> i64 {
+    epoch.filter(|epoch| is_valid(*epoch)).unwrap_or(0)
+}
+
+/// As [`read`], but an epoch that is out of range is corruption.
+pub(super) fn read_valid(disk: &dyn Disk, snap_dir: &Path, name: &str) -> Result<Option<i64>> {
+    match read(disk, snap_dir, name)? {
+        Some(epoch) if !is_valid(epoch) => {
+            Err(StorageError::corrupt(&snap_dir.join(name), 0, "the epoch is out of range"))
+        }
+        epoch => Ok(epoch),
+    }
+}
+
 /// Writes an epoch file; when this returns, the number is durable.
 pub fn write(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<()> {
     let path = snap_dir.join(name);
@@ -62,56 +81,99 @@ pub(super) fn update(
 /// What a starting server knows of epochs: `last_zxid` is the last transaction of its database.
 /// Writes what is missing, repairs what a crash left half done, refuses contradictions.
 pub fn load(disk: &dyn Disk, snap_dir: &Path, last_zxid: i64) -> Result<Epochs> {
-    let of_zxid = epoch_of(last_zxid).max(0);
-    let mut current = read_or_create(disk, snap_dir, CURRENT, of_zxid)?;
-    if of_zxid > current {
-        current = explained_current(disk, snap_dir, current, last_zxid)?;
-    }
-    let accepted = read_or_create(disk, snap_dir, ACCEPTED, of_zxid.max(current))?;
-    if accepted < current {
-        return Err(Damage::AcceptedEpochBehind { dir: snap_dir.into(), accepted, current }.into());
-    }
-    Ok(Epochs { accepted, current })
+    let (updates, epochs) = EpochFiles::read(disk, snap_dir)?.complete(snap_dir, last_zxid);
+    updates.into_iter().try_for_each(|update| update.execute(disk, snap_dir))?;
+    epochs
 }
 
-fn read_or_create(disk: &dyn Disk, snap_dir: &Path, name: &str, epoch: i64) -> Result<i64> {
-    if let Some(epoch) = read(disk, snap_dir, name)? {
-        // The last process may have been killed between an overwrite and its sync.
-        let path = snap_dir.join(name);
-        let synced = disk.open(&path).and_then(|mut file| file.sync_data());
-        synced.map_err(StorageError::io("syncing", &path))?;
-        return Ok(epoch);
-    }
-    log::info!(
-        "{name} not found! Creating with a reasonable default of {epoch}. \
-         This should only happen when you are upgrading your installation"
-    );
-    write(disk, snap_dir, name, epoch)?;
-    Ok(epoch)
+/// The content of the epoch files; `None` for a missing one.
+pub(super) struct EpochFiles {
+    pub current: Option<i64>,
+    pub accepted: Option<i64>,
+    /// `currentEpoch.tmp`. An empty or partial one was never synced, so it counts as missing.
+    unrenamed: Option<i64>,
 }
 
-/// A learner crashed while it was synchronised: transactions come first, `currentEpoch` after the
-/// last of them. If it was renaming that into place, the temporary file says what was meant
-/// (ZOOKEEPER-2354). Before that the old epoch stands: this server has not joined the new one, and
-/// must not pass for one that has its whole history (ZOOKEEPER-4643). But it can only have been
-/// sent what a leader had whom it had accepted.
-fn explained_current(disk: &dyn Disk, dir: &Path, current: i64, last_zxid: i64) -> Result<i64> {
-    let tmp = disk::tmp_name(Path::new(CURRENT));
-    let tmp: PathBuf = dir.join(tmp);
-    let name = format!("{CURRENT}.tmp");
-    // An empty or partial temporary file is one that was never synced: it says nothing.
-    let meant = read(disk, dir, &name).unwrap_or(None);
-    match meant {
-        Some(epoch) if epoch >= epoch_of(last_zxid) => {
-            log::info!("{} found. Setting current epoch to {epoch}.", tmp.display());
-            write(disk, dir, CURRENT, epoch)?;
-            Ok(epoch)
+/// What a start does about an epoch file.
+pub(super) enum Update {
+    /// The last process may have been killed between an overwrite and its sync.
+    Sync(&'static str),
+    Create(&'static str, i64),
+    /// Writes the epoch of `currentEpoch.tmp` to `currentEpoch`.
+    FinishRename(i64),
+    /// Only logs that a synchronization was interrupted at this zxid.
+    KeepCurrent(i64),
+}
+
+impl EpochFiles {
+    pub fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self> {
+        Ok(Self {
+            current: read(disk, snap_dir, CURRENT)?,
+            accepted: read(disk, snap_dir, ACCEPTED)?,
+            unrenamed: read(disk, snap_dir, &format!("{CURRENT}.tmp")).unwrap_or(None),
+        })
+    }
+
+    /// Plans the updates for a database that ends at `last_zxid`, and applies them to `self`. They
+    /// are to be executed even if the files contradict each other.
+    pub fn complete(&mut self, dir: &Path, last_zxid: i64) -> (Vec<Update>, Result<Epochs>) {
+        let of_zxid = epoch_of(last_zxid).max(0);
+        let mut updates = vec![Update::sync_or_create(CURRENT, self.current, of_zxid)];
+        let mut current = *self.current.get_or_insert(of_zxid);
+        // A learner crashed during its synchronization, which writes `currentEpoch` last. If it was
+        // renaming that file, the temporary one has the epoch (ZOOKEEPER-2354). Otherwise the old
+        // epoch stands: this server must not pass for one that has the whole history of the new one
+        // (ZOOKEEPER-4643). But only a leader that it had accepted can have sent it transactions.
+        if of_zxid > current {
+            if let Some(epoch) = self.unrenamed.filter(|epoch| *epoch >= epoch_of(last_zxid)) {
+                updates.push(Update::FinishRename(epoch));
+                current = *self.current.insert(epoch);
+            } else if self.accepted >= Some(epoch_of(last_zxid)) {
+                updates.push(Update::KeepCurrent(last_zxid));
+            } else {
+                let damage = Damage::EpochBehindLog { dir: dir.into(), current, last_zxid };
+                return (updates, Err(damage.into()));
+            }
         }
-        _ if read(disk, dir, ACCEPTED)?.is_some_and(|accepted| accepted >= epoch_of(last_zxid)) => {
-            log::info!("Interrupted synchronization at zxid 0x{last_zxid:x}. Keeping currentEpoch");
-            Ok(current)
+        updates.push(Update::sync_or_create(ACCEPTED, self.accepted, of_zxid.max(current)));
+        let accepted = *self.accepted.get_or_insert(of_zxid.max(current));
+        if accepted < current {
+            let damage = Damage::AcceptedEpochBehind { dir: dir.into(), accepted, current };
+            return (updates, Err(damage.into()));
         }
-        _ => Err(Damage::EpochBehindLog { dir: dir.into(), current, last_zxid }.into()),
+        (updates, Ok(Epochs { accepted, current }))
+    }
+}
+
+impl Update {
+    fn sync_or_create(name: &'static str, stored: Option<i64>, default: i64) -> Self {
+        if stored.is_some() { Self::Sync(name) } else { Self::Create(name, default) }
+    }
+
+    pub fn execute(self, disk: &dyn Disk, snap_dir: &Path) -> Result<()> {
+        match self {
+            Self::Sync(name) => {
+                let path = snap_dir.join(name);
+                let synced = disk.open(&path).and_then(|mut file| file.sync_data());
+                synced.map(drop).map_err(StorageError::io("syncing", &path))
+            }
+            Self::Create(name, epoch) => {
+                log::info!(
+                    "{name} not found! Creating with a reasonable default of {epoch}. \
+                     This should only happen when you are upgrading your installation"
+                );
+                write(disk, snap_dir, name, epoch)
+            }
+            Self::FinishRename(epoch) => {
+                let tmp = disk::tmp_name(&snap_dir.join(CURRENT));
+                log::info!("{} found. Setting current epoch to {epoch}.", tmp.display());
+                write(disk, snap_dir, CURRENT, epoch)
+            }
+            Self::KeepCurrent(zxid) => {
+                log::info!("Interrupted synchronization at zxid 0x{zxid:x}. Keeping currentEpoch");
+                Ok(())
+            }
+        }
     }
 }
 

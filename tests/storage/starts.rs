@@ -1,4 +1,5 @@
-//! Compares what startup makes of generated directories with `starts/record.txt`.
+//! Compares what startup makes of generated directories with `starts/record.txt`, and crashes at
+//! each of its writes.
 //!
 //! Each line of the record has a directory, an action, a letter for the verdict after each change
 //! of the files, and a checksum of those verdicts and of the resulting files. To see what differs,
@@ -10,14 +11,15 @@ mod directories;
 use std::cell::RefCell;
 use std::fmt::Write;
 use std::path::Path;
-use std::{env, fs};
+use std::{env, fs, slice};
 
-use ironkeeper::internals::replica::Boot;
-use ironkeeper::internals::server::boot::{self, StorageSettings};
+use ironkeeper::internals::replica::{Boot, BootKey};
+use ironkeeper::internals::server::boot::{self, Process, StorageSettings};
 use ironkeeper::internals::storage::Result;
-use ironkeeper::internals::storage::mem_disk::MemDisk;
-use ironkeeper::internals::storage::state::session_key;
+use ironkeeper::internals::storage::mem_disk::{Fault, MemDisk, Unsynced};
+use ironkeeper::internals::wire::session_key::Secret;
 
+use crate::harness::is_long;
 use directories::{Change, Directory, Files, directories, files_of, settings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,11 +37,10 @@ const ACTIONS: [Action; 5] =
 
 /// Returns what the replica starts with, and whether it has its session key.
 fn start(settings: &StorageSettings, is_member: bool) -> Result<(Boot, bool)> {
-    let StorageSettings { disk, layout, .. } = settings;
-    let has_run_marker = disk.stat(Path::new("/data/ironkeeper.running")).is_ok();
-    let has_missed = session_key::has_missed_sessions(&**disk, layout, has_run_marker);
-    let (_, boot, _) = boot::open(settings, is_member)?;
-    Ok((boot, session_key::take(&**disk, layout, has_missed).is_some()))
+    let session_key = Some(BootKey { stored: None, seed: Secret([0; 32]), declines: false });
+    let (_, boot, _) = boot::start(settings, Process { is_member, instance: 1, session_key })?;
+    let has_key = boot.session_key.as_ref().is_some_and(|key| key.stored.is_some());
+    Ok((boot, has_key))
 }
 
 /// Returns the verdict. Its first letter is that of the member's condition, or `o` for OK.
@@ -156,4 +157,56 @@ fn each_directory_gets_the_recorded_verdict_and_files() {
         assert_eq!(line, recorded);
     }
     assert_eq!(record.len(), recorded.len());
+}
+
+/// What a start after a crash must repeat: the condition, the data and the epochs.
+fn essence(verdict: &str) -> Vec<&str> {
+    let kept = ["zxid=", "accepted=", "current=", "key="];
+    let is_kept = |word: &&str| !word.contains('=') || kept.iter().any(|it| word.starts_with(it));
+    verdict.split(' ').filter(is_kept).collect()
+}
+
+/// Describes each crash during a start after which the next start has another verdict.
+fn crash_at_each_write(directory: &Directory, changes: &[Change], action: Action) -> Vec<String> {
+    let verdict = |disk: &MemDisk| perform(action, directory, disk).unwrap_or("refused".into());
+    let before = directory.disk_after(changes);
+    let uninterrupted = before.copy();
+    let expected = verdict(&uninterrupted);
+    let mut failures = Vec::new();
+    for nth in 1..=uninterrupted.ops() {
+        let interrupted = before.copy();
+        interrupted.fail(nth, Fault::PowerCut);
+        verdict(&interrupted);
+        let mut seen = Vec::new();
+        for unsynced in [Unsynced::Lost, Unsynced::Kept, Unsynced::Some(nth)] {
+            let disk = interrupted.copy();
+            disk.crash(unsynced);
+            if seen.contains(&disk.files()) {
+                continue;
+            }
+            seen.push(disk.files());
+            let found = verdict(&disk);
+            if essence(&found) != essence(&expected) {
+                let case = format!("{} {action:?} {changes:?}", directory.name);
+                failures.push(format!("{case}, write {nth}, {unsynced:?}: {found}, not {expected}"));
+            }
+        }
+    }
+    failures
+}
+
+#[test]
+fn a_crash_at_any_write_of_a_start_does_not_change_the_verdict() {
+    let mut failures = Vec::new();
+    for (index, directory) in directories().iter().enumerate() {
+        let changes = directory.changes();
+        // A long run adds changed files, with another sample for each directory.
+        let sample = changes.iter().skip(index % 16).step_by(16).filter(|it| is_long() && it.is_stable());
+        for changes in sample.map(slice::from_ref).chain([&[][..]]) {
+            for action in [Action::Standalone, Action::Member] {
+                failures.extend(crash_at_each_write(directory, changes, action));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

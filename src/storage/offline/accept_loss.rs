@@ -26,9 +26,8 @@ pub(crate) struct Salvage {
 impl DataDir<'_> {
     /// Reads as much of the history as is consistent.
     pub(crate) fn salvage(&self) -> Result<Salvage> {
-        self.discard_obsolete_state()?;
-        self.accept_import()?;
-        let salvage = self.salvage_as_recorded()?;
+        let (mismatch, watermark) = self.begin_salvage()?;
+        let salvage = self.salvage_as_recorded(mismatch.as_ref(), &watermark)?;
         if salvage.damage.is_none() {
             return Ok(salvage);
         }
@@ -43,18 +42,21 @@ impl DataDir<'_> {
             return Ok(Salvage { tree, damage });
         }
         drop(tree);
-        self.salvage_as_recorded()
+        self.salvage_as_recorded(mismatch.as_ref(), &watermark)
     }
 
     /// Reads the history up to where it contradicts itself or the state files.
-    fn salvage_as_recorded(&self) -> Result<Salvage> {
-        let (mismatch, watermark) = (self.mismatch()?, self.readable_watermark());
-        if let Some(foreign) = &mismatch
+    fn salvage_as_recorded(
+        &self,
+        mismatch: Option<&Mismatch>,
+        watermark: &Watermark,
+    ) -> Result<Salvage> {
+        if let Some(foreign) = mismatch
             && let Problem::ForeignLog(_) = foreign.problem
         {
             return self.without_logs(foreign);
         }
-        match (self.load_with(&watermark), &mismatch) {
+        match (self.load_with(watermark), mismatch) {
             // The logs lack the recorded one, and their digests show another history.
             (Ok(recovered), Some(mismatch))
                 if recovered.stats.flaw.is_some() && recovered.tree.digest_is_conclusive() =>
@@ -68,10 +70,7 @@ impl DataDir<'_> {
             (Err(error), _) if self.is_damage(&error) => {
                 let limit =
                     if let StorageError::Gap { last, .. } = error { last } else { i64::MAX };
-                Ok(Salvage {
-                    tree: self.consistent_prefix(limit, &watermark)?,
-                    damage: Some(error),
-                })
+                Ok(Salvage { tree: self.consistent_prefix(limit, watermark)?, damage: Some(error) })
             }
             (Err(error), _) => Err(error),
         }

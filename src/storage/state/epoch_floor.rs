@@ -13,7 +13,12 @@ pub(super) const JUMP: i64 = 1 << 16;
 
 /// An epoch beyond the discarded history. `known` is the highest epoch in the remaining files.
 pub(in crate::storage) fn after_rollback(disk: &dyn Disk, layout: &Layout, known: i64) -> i64 {
-    known.max(recorded(disk, layout)).saturating_add(JUMP)
+    beyond(known, recorded(disk, layout))
+}
+
+/// As [`after_rollback`], with the `recorded` floor.
+pub(in crate::storage) fn beyond(known: i64, recorded: i64) -> i64 {
+    known.max(recorded).saturating_add(JUMP)
 }
 
 /// Records an accepted epoch. Writes only once per [`JUMP`] epochs.
@@ -27,6 +32,6 @@ pub(in crate::storage) fn record(disk: &dyn Disk, layout: &Layout, accepted: i64
     }
 }
 
-fn recorded(disk: &dyn Disk, layout: &Layout) -> i64 {
+pub(in crate::storage) fn recorded(disk: &dyn Disk, layout: &Layout) -> i64 {
     epoch::read(disk, &layout.data_dir, FILE_NAME).ok().flatten().unwrap_or(0)
 }

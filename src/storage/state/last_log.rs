@@ -12,6 +12,7 @@
 
 mod continuation;
 mod mismatch;
+mod refresh;
 mod truncation;
 
 use std::io::ErrorKind;
@@ -19,7 +20,10 @@ use std::path::{Path, PathBuf};
 
 pub(in crate::storage) use self::continuation::record_continuation;
 pub(crate) use self::mismatch::Mismatch;
-pub(in crate::storage) use self::mismatch::{check, is_superseded, record_absent};
+pub(in crate::storage) use self::mismatch::{
+    check, has_absent_log_returned, is_superseded, record_absent,
+};
+pub(in crate::storage) use self::refresh::{Records, Update};
 pub(in crate::storage) use self::truncation::Truncation;
 use super::Mode;
 use crate::storage::damage::LAST_LOG_COPY;
@@ -27,10 +31,9 @@ use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};
 use crate::storage::layout::{self, Layout};
 use crate::storage::log_reader::{LogCursor, RawTxn, log_files};
-use crate::storage::snap_store;
 use crate::storage::state_file::{self, Durability};
 
-const FILE_NAME: &str = "lastLog";
+pub(in crate::storage) const FILE_NAME: &str = "lastLog";
 const COPY_NAME: &str = LAST_LOG_COPY;
 
 /// Session, cxid, zxid and time: the part of a transaction that every program encodes alike.
@@ -46,6 +49,10 @@ pub(crate) struct LogId {
 impl LogId {
     pub(in crate::storage) fn of(RawTxn { zxid, bytes }: RawTxn<'_>) -> Self {
         Self { zxid, checksum: crc32fast::hash(bytes.get(..IDENTIFYING_BYTES).unwrap_or(bytes)) }
+    }
+
+    pub(in crate::storage) fn zxid(self) -> i64 {
+        self.zxid
     }
 
     /// The newest log in `dir`; `None` if there is none, or its first transaction is unreadable.
@@ -84,7 +91,7 @@ impl LogState {
 
 /// The content of both files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Record {
+pub(in crate::storage) struct Record {
     log: LogId,
     state: LogState,
     writer: Mode,
@@ -151,7 +158,7 @@ fn record_path(layout: &Layout) -> PathBuf {
     layout.snap_dir().join(FILE_NAME)
 }
 
-fn copy_path(layout: &Layout) -> PathBuf {
+pub(in crate::storage) fn copy_path(layout: &Layout) -> PathBuf {
     layout.log_dir().join(COPY_NAME)
 }
 
@@ -187,53 +194,6 @@ pub(crate) fn record_synced(
     record.write(disk, &copy_path(layout), true)
 }
 
-/// Updates the record after a recovery up to `last_zxid`, which has synced the newest log. Writes
-/// nothing if the record is current.
-pub(in crate::storage) fn refresh(
-    disk: &dyn Disk,
-    layout: &Layout,
-    last_zxid: i64,
-    writer: Mode,
-) -> Result<()> {
-    let newest = LogId::newest(disk, &layout.log_dir());
-    let is_one_dir = layout.snap_dir() == layout.log_dir();
-    if !is_one_dir {
-        // A copy in `dataDir` dates from a time without `dataLogDir`. If that setting were lost,
-        // the copy would make `dataDir` pass for the log directory.
-        layout::remove_if_present(disk, &layout.snap_dir().join(COPY_NAME))?;
-    }
-    let is_in_history = |log: &LogId| log.zxid <= last_zxid;
-    let keeps_record = match newest {
-        // The server runs on earlier logs, and the disk with the recorded one may be mounted later.
-        Some(newest) if writer == Mode::Standalone => {
-            let superseded = LogId::superseded(disk, layout).filter(is_in_history);
-            superseded.is_some_and(|log| newest.zxid < log.zxid)
-        }
-        // A record without its copy would look like the loss of the `dataLogDir` setting.
-        None if is_one_dir => {
-            LogId::recorded_in(disk, &layout.snap_dir()).filter(is_in_history).is_some()
-        }
-        _ => false,
-    };
-    if keeps_record {
-        return Ok(());
-    }
-    for path in [copy_path(layout), record_path(layout)] {
-        match (Record::read(disk, &path)?, newest) {
-            (recorded, Some(log))
-                if recorded.is_none_or(|it| it.log != log || it.writer != writer) =>
-            {
-                Record { log, state: LogState::Durable, writer }.write(disk, &path, true)?;
-            }
-            (Some(recorded), None) if recorded.log.zxid > last_zxid => {
-                layout::remove_if_present(disk, &path)?;
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
 /// Whether the record names a log that the next start will ask for.
 pub(crate) fn is_needed(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
     let record = Record::read(disk, &record_path(layout))?;
@@ -263,21 +223,6 @@ pub(in crate::storage) fn forget(disk: &dyn Disk, layout: &Layout) -> Result<()>
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StorageError::io("removing", &path)),
     }
-}
-
-/// Removes the record if a script that knows only Java's files has emptied both directories.
-pub(in crate::storage) fn forget_if_wiped(disk: &dyn Disk, layout: &Layout) -> Result<()> {
-    let path = record_path(layout);
-    let copy = copy_path(layout);
-    if exists(disk, layout)
-        && snap_store::snapshots(disk, &layout.snap_dir())?.is_empty()
-        && log_files(disk, &layout.log_dir())?.is_empty()
-    {
-        // The copy goes first: if a crash left it alone, it would look like a missing `dataDir`.
-        layout::remove_if_present(disk, &copy)?;
-        layout::remove_if_present(disk, &path)?;
-    }
-    Ok(())
 }
 
 /// Makes both files equal and durable. A start then accepts that the recorded log is absent, if a

@@ -3,10 +3,9 @@
 //!
 //! Java ignores the file, so it can resync a damaged member without recording that. Every condition
 //! but `Intact` therefore has a [`Scope`], and the file is *obsolete* once another program has
-//! taken the directory beyond it.
+//! taken the directory beyond it (`other_program.rs`).
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::epoch_floor;
 use super::membership_history::MembershipHistory;
@@ -42,7 +41,7 @@ impl Scope {
     }
 }
 
-/// The durable state of the recovery protocol. It is written at startup (`data_dir.rs`), by
+/// The durable state of the recovery protocol. It is written at startup (`startup.rs`), by
 /// `recover` and a restore (`offline/`), and while the server runs only by `quorum/recovery.rs`.
 /// Serving under a quorum resets each field that describes an outage. The default is the state of
 /// a directory that only Java has used.
@@ -155,45 +154,13 @@ impl MemberState {
         }
     }
 
-    /// Reads the state. A missing or obsolete file yields the default.
-    pub(crate) fn load(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
-        let state = Self::read(disk, layout)?;
-        Ok(if state.is_obsolete(disk, layout) { Self::default() } else { state })
-    }
-
+    /// Reads the state, even if it is obsolete. A missing file yields the default.
     pub(in crate::storage) fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
         let path = layout.snap_dir().join(FILE_NAME);
         let Some(bytes) = layout::read_if_present(disk, &path)? else { return Ok(Self::default()) };
 
         Self::parse(&bytes, |state| state.upgraded(disk, layout))
             .ok_or_else(|| StorageError::corrupt(&path, 0, "checksum mismatch"))
-    }
-
-    /// Whether another program has joined a later epoch, or has continued the log. A recovery order
-    /// is also obsolete if the files have been replaced with others.
-    pub(in crate::storage) fn is_obsolete(&self, disk: &dyn Disk, layout: &Layout) -> bool {
-        let Some(scope) = self.scope else { return false };
-        let [current, accepted] = [epoch::CURRENT, epoch::ACCEPTED]
-            .map(|name| epoch::read(disk, &layout.snap_dir(), name).ok().flatten());
-        let has_later = |dir: &Path, zxid_of: fn(&str) -> Option<i64>| {
-            disk.list(dir)
-                .iter()
-                .flatten()
-                .any(|file| zxid_of(&file.name).is_some_and(|zxid| zxid > scope.zxid))
-        };
-        let log_dir = layout.log_dir();
-        let snap_dir = layout.snap_dir();
-        let is_later = |epoch: Option<i64>| epoch.is_some_and(|epoch| epoch > scope.epoch);
-        // Both files must agree, since a high value in one of them may be corruption.
-        is_later(current) && is_later(accepted)
-            || self.has_order() && accepted.is_some_and(|epoch| epoch < scope.epoch)
-            || has_later(&log_dir, layout::log_zxid)
-            || self.has_order() && has_later(&snap_dir, layout::snapshot_zxid)
-    }
-
-    /// Whether the member is damaged, so that `ironkeeper recover` may need any of its files.
-    pub(crate) fn forbids_purge(disk: &dyn Disk, layout: &Layout) -> bool {
-        Self::load(disk, layout).is_ok_and(|state| state.condition == Condition::Damaged)
     }
 
     /// Replaces the file atomically and durably.

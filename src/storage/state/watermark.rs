@@ -54,18 +54,14 @@ impl Watermark {
         Ok(None)
     }
 
-    /// Reads the watermark of a stopped server. If a log begins in an epoch that is not on record,
-    /// another program has written it. That program may have replaced the history, so the recorded
-    /// boundaries are dropped.
-    pub fn load_for_replay(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
-        let mut mark = Self::load(disk, layout)?;
-        let known = mark.boundaries.keys().copied().fold(mark.current_epoch, i64::max);
-        let known = known.max(epoch_of(mark.zxid));
-        let logs = disk.list(&layout.log_dir()).unwrap_or_default();
-        if logs.iter().any(|file| layout::log_zxid(&file.name).map(epoch_of) > Some(known)) {
-            mark.boundaries.clear();
-        }
-        Ok(mark)
+    /// The newest epoch on record.
+    pub(super) fn newest_epoch(&self) -> i64 {
+        self.boundaries.keys().copied().fold(self.current_epoch.max(epoch_of(self.zxid)), i64::max)
+    }
+
+    /// For a history that another program may have replaced.
+    pub(in crate::storage) fn forget_boundaries(&mut self) {
+        self.boundaries.clear();
     }
 
     /// Creates or replaces the file, durably.

@@ -286,6 +286,18 @@ pub enum Change {
     MisplacedLogs,
 }
 
+impl Change {
+    /// Whether each start sees this change alike. An unreadable path stays so when its file is
+    /// replaced. An empty log costs the session key only until a start has deleted that log.
+    pub fn is_stable(&self) -> bool {
+        match self {
+            Self::Unreadable(_) => false,
+            Self::Added(path, _) => !is_history(path),
+            _ => true,
+        }
+    }
+}
+
 impl Directory {
     pub fn changes(&self) -> Vec<Change> {
         let groups: [&[&str]; 8] = [

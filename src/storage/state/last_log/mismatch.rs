@@ -1,6 +1,6 @@
 //! Checks at startup that `dataLogDir` has the log that `lastLog` names. A server that started
 //! with another directory, such as an empty mount point, would silently lose the writes since its
-//! last snapshot. `startup.rs` decides what follows from a [`Mismatch`].
+//! last snapshot. Startup's plan decides what follows from a [`Mismatch`].
 
 use std::fmt;
 
@@ -98,14 +98,19 @@ impl fmt::Display for Mismatch {
     }
 }
 
-/// Compares the directories with the record, and changes nothing.
-pub(in crate::storage) fn check(disk: &dyn Disk, layout: &Layout) -> Result<Option<Mismatch>> {
+/// Compares the directories with the record, and changes nothing. `has_later_log`: another program
+/// has begun a log after the recorded one.
+pub(in crate::storage) fn check(
+    disk: &dyn Disk,
+    layout: &Layout,
+    has_later_log: bool,
+) -> Result<Option<Mismatch>> {
     let copy = Record::read(disk, &copy_path(layout))?;
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
     let record = Record::read(disk, &record_path(layout))?;
     let is_one_dir = layout.snap_dir() == layout.log_dir();
     let problem = match record {
-        Some(record) => check_log(disk, layout, record, copy)?,
+        Some(record) => check_log(disk, layout, record, copy, has_later_log)?,
         None if copy.is_some() && snapshots.is_empty() && !is_one_dir => {
             Some(Problem::MissingSnapshots)
         }
@@ -135,6 +140,7 @@ fn check_log(
     layout: &Layout,
     record: Record,
     copy: Option<Record>,
+    has_later_log: bool,
 ) -> Result<Option<Problem>> {
     let log_dir = layout.log_dir();
     let zxid = record.log.zxid;
@@ -146,17 +152,15 @@ fn check_log(
         Err(_) => return Ok(None),
     }
     let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
-    let newest_log = log_files(disk, &log_dir)?.pop().map(|(first, _)| first);
     let is_own_dir = copy.is_some_and(|copy| copy.log == record.log);
     let may_be_own_dir = copy.is_none() || log_dir == layout.snap_dir();
-    // Another program writes later logs without updating either file.
-    let is_continued = may_be_own_dir && newest_log > Some(zxid);
+    let is_continued = may_be_own_dir && has_later_log;
     let last = last_known_zxid(disk, layout, record.log);
     // A torn snapshot has a zxid in its name too, but replaces no log.
     let covers_log = |file: &SnapshotFile| file.zxid >= last && snap_store::is_whole(disk, file);
     let is_purged = (is_own_dir || is_continued) && snapshots.iter().any(covers_log);
     // A power failure can lose an unsynced log, but does not leave an unused directory.
-    let is_dir_used = copy.is_some() || newest_log.is_some();
+    let is_dir_used = copy.is_some() || !log_files(disk, &log_dir)?.is_empty();
     let is_unsynced = record.state == LogState::Unsynced && is_dir_used;
     Ok((!is_purged && !is_unsynced).then_some(Problem::MissingLog(zxid)))
 }
@@ -192,15 +196,15 @@ pub(in crate::storage) fn is_superseded(
 /// Saves the record as `lastLog.absent` before a run without the recorded log. If the disk with
 /// that log is mounted again, this identifies it, even after a purge of the matching snapshot.
 pub(in crate::storage) fn record_absent(disk: &dyn Disk, layout: &Layout) -> Result<()> {
-    match Record::read(disk, &record_path(layout))? {
-        Some(record) if !has_absent_log_returned(disk, layout)? => {
-            record.write(disk, &layout.snap_dir().join(ABSENT_NAME), true)
-        }
-        _ => Ok(()),
-    }
+    let record = Record::read(disk, &record_path(layout))?;
+    record.map_or(Ok(()), |record| record.write(disk, &layout.snap_dir().join(ABSENT_NAME), true))
 }
 
-fn has_absent_log_returned(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+/// Whether `lastLog.absent` names the newest log.
+pub(in crate::storage) fn has_absent_log_returned(
+    disk: &dyn Disk,
+    layout: &Layout,
+) -> Result<bool> {
     let absent = Record::read(disk, &layout.snap_dir().join(ABSENT_NAME))?;
     Ok(absent.is_some_and(|record| Some(record.log) == LogId::newest(disk, &layout.log_dir())))
 }

@@ -7,7 +7,7 @@ use super::*;
 use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
 use crate::storage::mem_disk::{Fault, MemDisk, Unsynced};
-use crate::storage::snap_store::SnapshotFile;
+use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::tests::run_batch;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::DataTree;
@@ -235,7 +235,7 @@ fn a_torn_snapshot_does_not_explain_a_missing_log() {
     let server = Server::after_one_run();
     let saved = server.purge_first_log();
     let (disk, layout) = (&server.disk, &server.layout);
-    let problem = || check(disk, layout).unwrap().map(|it| it.problem);
+    let problem = || check(disk, layout, false).unwrap().map(|it| it.problem);
     assert_eq!(problem(), None);
     disk.poke(&saved.path, saved.size as usize - 8, &[0; 8]);
     assert_eq!(problem(), Some(Problem::MissingLog(1)));
@@ -327,7 +327,10 @@ fn a_corrupt_record_is_rewritten() {
 fn a_restart_and_a_later_log_need_no_fsync() {
     let server = Server::after_one_run();
     let before = server.disk.syncs();
-    refresh(&server.disk, &server.layout, 1, Mode::Standalone).unwrap();
+    let records = Records::read(&server.disk, &server.layout).unwrap();
+    for update in records.refresh(&server.layout, 1, Mode::Standalone) {
+        update.execute(&server.disk).unwrap();
+    }
     let log = LogId { zxid: 2, checksum: 0 };
     record(&server.disk, &server.layout, log, true, Mode::Standalone).unwrap();
     assert_eq!(server.disk.syncs(), before);

@@ -19,7 +19,7 @@ pub(in crate::storage) struct Truncation {
 }
 
 impl Truncation {
-    /// Call this after a recovery that has loaded `snapshot`, and before [`super::refresh`].
+    /// Call this after a recovery that has loaded `snapshot`, and before `lastLog` is refreshed.
     pub fn find(disk: &dyn Disk, layout: &Layout, snapshot: &SnapshotFile) -> Option<Self> {
         let log = LogId::superseded(disk, layout)?;
         let is_own_dir = Record::read(disk, &copy_path(layout)).ok()??.log == log;
