@@ -16,7 +16,7 @@ pub(crate) struct MembershipHistory {
 
 impl MembershipHistory {
     pub fn add(&mut self, config: &QuorumConfig) {
-        self.checksums.extend(checksums(config));
+        self.checksums.insert(checksum(&describe(config).to_ascii_lowercase()));
     }
 
     /// Records the server lines that this server starts with before any reconfiguration.
@@ -25,8 +25,10 @@ impl MembershipHistory {
         self.add(config);
     }
 
+    /// Hostnames are case-insensitive, but 0.3.0 stored the checksum of their exact spelling.
     pub fn contains(&self, config: &QuorumConfig) -> bool {
-        checksums(config).iter().any(|it| self.checksums.contains(it))
+        let text = describe(config);
+        [text.to_ascii_lowercase(), text].iter().any(|it| self.checksums.contains(&checksum(it)))
     }
 
     /// Whether it has every membership to which this server's files can be reset.
@@ -52,9 +54,12 @@ impl fmt::Display for MembershipHistory {
     }
 }
 
-/// Covers what quorums and peer connections depend on. It is stored, so it must never change.
-/// Hostnames are case-insensitive, but 0.3.0 knows only the checksum of their exact spelling.
-fn checksums(config: &QuorumConfig) -> [u32; 2] {
+fn checksum(text: &str) -> u32 {
+    crc32fast::hash(text.as_bytes())
+}
+
+/// What quorums and peer connections depend on. Its checksum is stored, so it must never change.
+fn describe(config: &QuorumConfig) -> String {
     let mut text = String::new();
     for server in config.servers.values() {
         let _ = write!(text, "{} {}", server.id, server.role);
@@ -68,7 +73,7 @@ fn checksums(config: &QuorumConfig) -> [u32; 2] {
         }
         text.push('\n');
     }
-    [text.to_ascii_lowercase(), text].map(|text| crc32fast::hash(text.as_bytes()))
+    text
 }
 
 #[cfg(test)]
@@ -86,6 +91,16 @@ mod tests {
             [true, true, false]
         );
         assert!(config("Zoo").same_as(&config("zoo")));
+    }
+
+    #[test]
+    fn the_checksum_of_an_exact_spelling_is_read_but_not_written() {
+        let config = QuorumConfig::parse("server.1=Zoo:1:2", false).unwrap();
+        let stored = |host| format!(":{:x}", checksum(&format!("1 participant {host} 1 2\n")));
+        assert!(MembershipHistory::parse(&stored("Zoo")).unwrap().contains(&config));
+        let mut history = MembershipHistory::default();
+        history.add(&config);
+        assert_eq!(history.to_string(), stored("zoo"));
     }
 
     #[test]
