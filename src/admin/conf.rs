@@ -7,8 +7,7 @@ use crate::config::{Address, ClientAddresses, Config, PeerRole, QuorumConfig};
 use crate::storage::Layout;
 
 pub fn layout(config: &Config) -> Layout {
-    let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
-    Layout::new(config.data_dir.clone(), log_dir)
+    Layout::of(config)
 }
 
 /// The directories of snapshots and of logs.

@@ -85,8 +85,7 @@ pub(super) fn transactions(
         response.headers.push(("oldest_ctime", ctime.to_string()));
     }
     let config = &context.config;
-    let log_dir = Some(config.data_log_dir.clone()).filter(|dir| !dir.as_os_str().is_empty());
-    let layout = Layout::new(&config.data_dir, log_dir);
+    let layout = Layout::of(config);
     let mut range = (after.unwrap_or(upto), upto.min(limit));
     let known = bookmarks.all().clone();
     let needs_clearance = !access::bypasses_acls(context, ids);
