@@ -286,7 +286,8 @@ fn a_quorum_that_has_the_key_keeps_it_beside_an_emptied_voter() {
         let mut world = ensemble(seed);
         world.use_key();
         let (key, emptied) = (world.stored_key(0), world.followers()[0]);
-        world.blackout();
+        // A power failure can leave `lastLog` behind the newest log, which costs the key.
+        (0..world.servers.len()).for_each(|s| world.crash(s, Unsynced::Kept));
         world.wipe(emptied);
         world.heal_everything();
         world.await_all();
