@@ -188,7 +188,8 @@ fn crash_at_each_write(directory: &Directory, changes: &[Change], action: Action
             let found = verdict(&disk);
             if essence(&found) != essence(&expected) {
                 let case = format!("{} {action:?} {changes:?}", directory.name);
-                failures.push(format!("{case}, write {nth}, {unsynced:?}: {found}, not {expected}"));
+                failures
+                    .push(format!("{case}, write {nth}, {unsynced:?}: {found}, not {expected}"));
             }
         }
     }
@@ -201,7 +202,8 @@ fn a_crash_at_any_write_of_a_start_does_not_change_the_verdict() {
     for (index, directory) in directories().iter().enumerate() {
         let changes = directory.changes();
         // A long run adds changed files, with another sample for each directory.
-        let sample = changes.iter().skip(index % 16).step_by(16).filter(|it| is_long() && it.is_stable());
+        let sample =
+            changes.iter().skip(index % 16).step_by(16).filter(|it| is_long() && it.is_stable());
         for changes in sample.map(slice::from_ref).chain([&[][..]]) {
             for action in [Action::Standalone, Action::Member] {
                 failures.extend(crash_at_each_write(directory, changes, action));
