@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use super::certificates::{self, blocks_connections};
@@ -203,7 +203,7 @@ impl HealthSnapshot {
             slow_fsyncs,
             certificates,
             limits: Arc::clone(&context.history().limits),
-            now: unix_seconds(),
+            now: sys::wall_clock_ms() / 1_000,
         }
     }
 
@@ -405,10 +405,6 @@ impl HealthSnapshot {
             ("max_child_list_bytes", self.limits.child_list.highest as f64),
         ]
     }
-}
-
-fn unix_seconds() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
 }
 
 /// Explains why a server is unreachable and what to check.

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use super::client_counts::ClientCounts;
 use super::client_memory::ClientMemory;
@@ -62,11 +62,6 @@ impl Shared {
     pub fn large_bytes(&self) -> i64 {
         self.stats.iter().map(|stats| stats.large_bytes.load(Relaxed)).sum()
     }
-}
-
-/// Milliseconds since 1970.
-pub fn wall_clock() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64)
 }
 
 /// The connection throttle and its source of randomness.

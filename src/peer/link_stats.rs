@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use crate::base::metrics::{Summary, SummaryTotal};
+use crate::base::sys;
 use crate::replica::{LinkCommand, LinkEvent};
 use crate::wire::quorum::{PacketView, packet};
 
@@ -93,8 +94,7 @@ pub(crate) struct LinkStats {
 
 impl LinkStats {
     pub(super) fn new(address: SocketAddr) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let established = now.as_millis() as i64;
+        let established = sys::wall_clock_ms();
         Self { address, established, counters: Mutex::default(), summaries: OnceLock::new() }
     }
 

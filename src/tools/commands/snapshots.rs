@@ -7,7 +7,6 @@ pub(crate) mod compare;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::admin::{Json, Value};
 use crate::auth::base64;
@@ -156,7 +155,7 @@ pub(super) fn date(ms: i64) -> String {
 
 /// Writes ncdu's export format: a directory is an array whose first element describes it.
 fn json(tree: &DataTree, out: &mut dyn Write) -> io::Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let now = sys::wall_clock_ms();
     write!(out, r#"[1,0,{{"progname":"ironkeeper","progver":"0.01","timestamp":{now}}}"#)?;
     json_node(tree, tree.root(), &mut 1000, out)?;
     writeln!(out, "]")

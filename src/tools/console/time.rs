@@ -1,7 +1,6 @@
 //! Times and durations on the command line and in reports. A time is in ms since 1970.
 
 use std::fmt;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use regex_lite::{Captures, Regex};
 
@@ -89,10 +88,6 @@ pub struct Time {
     is_local: bool,
 }
 
-pub fn now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
-}
-
 /// The offset from UTC and the abbreviation that a time zone has at a time.
 type Zone = fn(i64) -> (i64, String);
 
@@ -104,12 +99,13 @@ fn local_zone(time: i64) -> (i64, String) {
 
 /// Reads the value of an option.
 pub fn read(text: &str) -> Result<Time, TimeError> {
-    parse(text, now(), local_zone).inspect(|time| name_zone(text, time))
+    parse(text, sys::wall_clock_ms(), local_zone).inspect(|time| name_zone(text, time))
 }
 
 /// Reads one end of a period, for which a date alone stands for `time_of_day` on that date.
 pub fn read_bound(text: &str, time_of_day: &str) -> Result<Time, TimeError> {
-    parse_bound(text, time_of_day, now(), local_zone).inspect(|time| name_zone(text, time))
+    parse_bound(text, time_of_day, sys::wall_clock_ms(), local_zone)
+        .inspect(|time| name_zone(text, time))
 }
 
 /// The text may have been copied from a host or a process with another zone.

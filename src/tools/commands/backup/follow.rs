@@ -22,7 +22,7 @@ use crate::admin::Json;
 use crate::base::backoff::Backoff;
 use crate::base::sys;
 use crate::tools::console::output::{Report, progress};
-use crate::tools::console::{time, warnings};
+use crate::tools::console::warnings;
 use crate::tools::host::owner::Writer;
 use crate::tools::operations::backups::download::{Gap, RESPONSE_TIMEOUT};
 use crate::tools::operations::backups::error::{Error, Result};
@@ -146,7 +146,7 @@ fn follow(context: &Context<'_>, path: &Path, writer: Writer) -> Result<Report> 
             "the backup in {} is gone, so a new one begins. Check that its disk is mounted",
             context.dir.display()
         ));
-        context.lost_at.set(time::now());
+        context.lost_at.set(sys::wall_clock_ms());
     }
     let mut follower = Follower {
         context,
@@ -360,7 +360,7 @@ impl Follower<'_> {
         self.expired += self.backup.expire()?;
         self.upkeep.step(&mut self.backup, &self.context.problems)?;
         if self.upkeep.take_new_damage() {
-            self.context.lost_at.set(time::now());
+            self.context.lost_at.set(sys::wall_clock_ms());
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::lineage::Origin;
 use super::rollover::{self, Rollover};
 use super::status;
 use crate::admin::Json;
+use crate::base::sys;
 use crate::storage::log_reader::LogFile;
 use crate::storage::offline::point_in_time::{HistoryError, Replay, Stamp};
 use crate::storage::{RealDisk, layout};
@@ -189,7 +190,7 @@ impl Backup {
 
     /// The time on the server's clock.
     fn now(&self) -> i64 {
-        self.clock.map_or_else(time::now, |(time, at)| {
+        self.clock.map_or_else(sys::wall_clock_ms, |(time, at)| {
             time.saturating_add(at.elapsed().as_millis() as i64)
         })
     }
@@ -391,7 +392,7 @@ impl Backup {
         self.check_ensemble()?;
         let response = self.request_snapshot()?;
         // The snapshot is no later than this, even if one of the two hosts has a slow clock.
-        let time = self.now().max(time::now());
+        let time = self.now().max(sys::wall_clock_ms());
         let zxid = header(&response, "last_zxid", parse_zxid)?;
         let mut file = self.store.incoming()?;
         let mut tee = file.tee(Transfer::new(response, "the snapshot"));
@@ -450,7 +451,7 @@ impl Backup {
 
     fn mark_expired(&mut self) -> usize {
         // A wrong clock on one side must not expire anything.
-        let (server, local) = (self.now(), time::now());
+        let (server, local) = (self.now(), sys::wall_clock_ms());
         self.store.manifest.expire(server.min(local).saturating_sub(self.keep), server.max(local))
     }
 

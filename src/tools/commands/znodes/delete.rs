@@ -21,12 +21,12 @@ use std::mem;
 use super::walk::{Scope, Visit, Walk, Znode};
 use crate::admin::Json;
 use crate::base::duration::parse_duration;
+use crate::base::sys;
 use crate::cli::program::{Arguments, Opt, Subcommand, UsageError};
 use crate::client;
 use crate::client::multi::Op;
 use crate::tools::console::listing::Listing;
 use crate::tools::console::output::{Progress, Report};
-use crate::tools::console::time;
 use crate::tools::operations::subtree::tree_client::{
     Absent, BATCH_OPERATIONS, Commit, Request, TreeClient, never_applied,
 };
@@ -107,7 +107,7 @@ fn delete(arguments: &Arguments, listing: &mut Listing) -> Result<Report> {
 fn filter(arguments: &Arguments) -> std::result::Result<Filter, UsageError> {
     let written_before = arguments.value("older-than").map(|text| {
         let invalid = UsageError::invalid("--older-than", &text, "expected a duration such as 7d");
-        parse_duration(&text).map(|age| time::now() - age).ok_or(invalid)
+        parse_duration(&text).map(|age| sys::wall_clock_ms() - age).ok_or(invalid)
     });
     let filter = Filter {
         only_empty: arguments.has("empty"),

@@ -183,7 +183,7 @@ fn follow(
 impl Event<'_> {
     fn line(&self, as_json: bool) -> String {
         let Self { name, path, zxid, is_gap } = self;
-        let now = time::format(time::now());
+        let now = time::format(sys::wall_clock_ms());
         if !as_json {
             let note = if *is_gap { " (events may have been missed)" } else { "" };
             return format!("{now} {name} {path}{note}");

@@ -8,12 +8,12 @@ use super::error::{Error, Result};
 use super::manifest::Generation;
 use super::store::{Ensemble, Incoming, Store, load_options};
 use crate::admin::GAP_DENIED;
+use crate::base::sys;
 use crate::storage::compress::{GZIP_MAGIC, GzipReader, SNAPPY_MAGIC, SnappyReader};
 use crate::storage::log_reader::HEADER;
 use crate::storage::offline::point_in_time::HistoryError;
 use crate::storage::{Compression, snapshot};
 use crate::tools::console::output::Progress;
-use crate::tools::console::time;
 use crate::tools::remote::{self, Admin, Kind, Response};
 use crate::tree::{DataTree, Values};
 use crate::wire::parse_zxid;
@@ -83,7 +83,7 @@ impl Transactions {
         if is_continuous {
             parameters.push(("follow", "true"));
         }
-        let requested = time::now();
+        let requested = sys::wall_clock_ms();
         let body = match admin.download("transactions", &parameters) {
             Err(error) if error.kind == Kind::Unsupported => return Ok(None),
             body => body?,

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use super::error::{Error, Result};
 use super::manifest::Generation;
 use super::store::Store;
+use crate::base::sys;
 use crate::storage::RealDisk;
 use crate::storage::offline::point_in_time::{Position, Stamp, stamps};
 use crate::tools::console::time;
@@ -38,7 +39,7 @@ pub fn locate(store: &Store, time: i64) -> Result<(&Generation, i64)> {
         // A time that a report has printed for the last state names that state.
         let is_printed = [before.map_or(first.from, |txn| txn.time), last.until].contains(&time);
         if after.is_none() && !is_printed {
-            if Some(last) != store.manifest.generations.last() || time > time::now() {
+            if Some(last) != store.manifest.generations.last() || time > sys::wall_clock_ms() {
                 before_gap = Some(Error::UnprovenTime.near([(zxid, Some(last.until))]));
                 continue;
             }
