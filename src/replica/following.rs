@@ -98,7 +98,7 @@ impl Replica {
         // A DIFF would keep the marks, and this server would close those sessions if it led later.
         if let Role::Following(following) = &self.role
             && self.recovery.condition_of(following.leader) != Some(Condition::New)
-            && cx.db.tree.ended_sessions().next().is_some()
+            && cx.db.tree.has_ended_sessions()
         {
             self.sync.require_snapshot();
         }

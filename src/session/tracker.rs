@@ -54,6 +54,7 @@ impl ClosedSessions {
 
 impl SessionTracker {
     /// `sessions`: those of the tree with their time-outs (ms); they start to live anew.
+    /// A timeout of 0 marks a session that a restore has ended.
     /// `first_id` is what [`super::first_session_id`] gives.
     pub fn new(
         kind: TrackerKind,
@@ -65,6 +66,9 @@ impl SessionTracker {
         let mut global = SessionTable::new(tick_time);
         for (&id, &timeout) in sessions {
             global.track(id, timeout, now);
+            if timeout == 0 {
+                global.end(id);
+            }
         }
         let local = match kind {
             TrackerKind::Leader { local_sessions: true } => Some(SessionTable::new(tick_time)),

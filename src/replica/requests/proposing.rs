@@ -129,15 +129,6 @@ impl Replica {
         self.metrics.close_session_prep_time.add_shared(batch_ms, closes);
     }
 
-    /// Closes the sessions that a restore has ended. Call before serving clients: none can then
-    /// resume such a session, and every new session follows the deletion of their ephemerals.
-    pub(in crate::replica) fn close_ended_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
-        for session in cx.db.tree.ended_sessions() {
-            log::info!("Expiring session {session:#x}, which is from before the restore");
-            self.propose_request(PrepRequest::own(session, code::CLOSE_SESSION, &[]), cx, out);
-        }
-    }
-
     /// Closes expired sessions.
     pub(in crate::replica) fn expire_sessions(&mut self, cx: Cx<'_>, out: &mut Outputs) {
         let due = self.sessions_due_until().min(cx.now.mono);

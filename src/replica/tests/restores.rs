@@ -41,6 +41,24 @@ fn no_client_resumes_a_session_or_sees_its_locks() {
     }
 }
 
+/// Closing all in one batch would keep a leader from its heartbeats.
+#[test]
+fn a_session_that_waits_for_its_close_cannot_be_resumed() {
+    let last = SESSION + 1_000;
+    let mut bench = Bench::prepared(1, THREE, standalone, |setup, tree| {
+        for session in SESSION + 1..=last {
+            let txn = Txn::CreateSession(CreateSessionTxn { timeout: 10_000 });
+            tree.apply_record(&record(0, session, 0, txn), &mut |_| {});
+        }
+        restored(setup, tree)
+    });
+    let told = bench.greet(last);
+    assert!(matches!(told[..], [ToIo::Session { session: 0, .. }]), "{told:?}");
+    assert!(bench.replica().log.last_zxid() < 500);
+    (0..20).for_each(|_| bench.log_done());
+    assert!(bench.db.read().tree.sessions().is_empty());
+}
+
 /// The session is alive under that leader, and a DIFF would leave it marked as ended.
 #[test]
 fn a_restored_observer_takes_a_snapshot_from_a_leader_that_was_not_restored() {
