@@ -27,13 +27,16 @@ impl ClientListeners {
         ports.find_map(|port| port.wanted().filter(|_| port.bound().is_none()))
     }
 
-    /// Whether a client can connect at this address of the host.
-    pub(super) fn accept_at(&self, ip: IpAddr) -> bool {
+    /// An address of this host at which a client port listens. It is `preferred` if one does there.
+    pub(super) fn listening_at(&self, preferred: IpAddr) -> Option<IpAddr> {
         let ports = [&self.plaintext].into_iter().chain(&self.tls);
-        ports.filter_map(|port| port.listener.local_address()).any(|bound| match bound.ip() {
-            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => ip.is_ipv4(),
-            bound => bound.is_unspecified() || bound.to_canonical() == ip,
-        })
+        let bound = ports.filter_map(|port| port.listener.local_address());
+        let addresses = bound.filter_map(|bound| match bound.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => preferred.is_ipv4().then_some(preferred),
+            ip if ip.is_unspecified() => Some(preferred),
+            ip => Some(ip.to_canonical()),
+        });
+        addresses.min_by_key(|ip| *ip != preferred)
     }
 }
 

@@ -12,13 +12,13 @@ mod transfer;
 mod tunnel;
 mod usage;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::facts::AdminContext;
 use super::http::{Body, Handler, Request, Response};
 use super::json::Json;
 use super::page;
-use crate::base::log_level;
+use crate::base::{log_level, sys};
 use crate::config::Address;
 pub use backup::Backup;
 pub(crate) use backup::{GAP_DENIED, SNAPSHOT_DISABLED};
@@ -111,8 +111,9 @@ fn set_log_level(call: &mut Call<'_, '_, '_>) -> Response {
     call.success([("level", name.into())])
 }
 
-/// Tells operator commands which member this is, and where its clients connect.
+/// Tells operator commands which member and process this is, and where its clients connect.
 fn identity(context: &AdminContext) -> Fields {
+    static INSTANCE: LazyLock<u64> = LazyLock::new(|| u64::from_ne_bytes(sys::random()));
     let config = &context.config;
     let port = |address: &Option<Address>| {
         address.as_ref().map_or(Json::Null, |address| i64::from(address.port).into())
@@ -123,6 +124,7 @@ fn identity(context: &AdminContext) -> Fields {
         ("server_id".to_owned(), id.into()),
         ("client_port".to_owned(), port(&clients.plaintext)),
         ("secure_client_port".to_owned(), port(&clients.tls)),
+        ("instance".to_owned(), format!("{:016x}", *INSTANCE).into()),
     ]
 }
 

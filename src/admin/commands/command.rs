@@ -4,7 +4,7 @@
 
 use super::audit;
 use super::fields::Fields;
-use crate::admin::access::{self, Denied};
+use crate::admin::access::{self, ACCEPTED_AT, Denied};
 use crate::admin::cross_site;
 use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Request, Response};
@@ -196,9 +196,13 @@ impl<S> Command<S> {
             } else if matches!(denied, Denied::LockedOut(_)) {
                 let remedy = format!("{denied}. To log in, pass --user and --password-file");
                 fields.push(("remedy", remedy.into()));
+            } else if matches!(denied, Denied::NoClientPort(_) | Denied::ForeignHostname(_)) {
+                fields.push(("remedy", denied.to_string().into()));
             }
             let body = Json::object(fields).to_string();
-            return Err(Response::text(denied.status(), "application/json", body));
+            let mut response = Response::text(denied.status(), "application/json", body);
+            response.headers.extend(denied.accepted_at().map(|ip| (ACCEPTED_AT, ip.to_string())));
+            return Err(response);
         }
         if (request.method == "POST") != (self.method == Method::Post) {
             let method = if self.method == Method::Post { "POST" } else { "GET" };

@@ -131,6 +131,8 @@ def test_any_password_suffices_only_where_the_caller_could_be_a_client(lab, netw
     zk.wait_for("the server to serve", lambda: code(other, "/commands/monitor") == 200)
     assert [code(host) for host in (listening, "127.0.0.1", other)] == [200, 200, 403]
     assert code(other, "/commands/snapshot") == 403
+    url = f"http://{other}:{config['admin.serverPort']}"
+    run("backup", lab.directory / "backup", "--admin", url)
 
     server.stop()
     server.flags += tree.FLAGS
