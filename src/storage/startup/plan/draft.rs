@@ -90,7 +90,8 @@ impl Draft {
     }
 
     /// Call before a step that changes `lastLog`, which may be the only trace of another program.
-    /// A refused start keeps the key, since a missing log disk also looks like another program.
+    /// A start that is refused before such a step keeps the key, since a missing log disk also
+    /// looks like another program.
     pub fn discard_outdated_key(&mut self) {
         if self.known.is_key_outdated && self.known.session_key.take().is_some() {
             self.steps.push(Step::DiscardSessionKey);
