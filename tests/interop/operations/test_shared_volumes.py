@@ -116,9 +116,12 @@ def test_root_without_setuid(lab, server):
         assert_restored(server)
     assert "Removed" in run(NO_SETUID, server.program, "set-aside", "remove", server.config_file())
 
-    (newest,) = server.version_2.glob("snapshot.*")
+    # The server may have begun a snapshot after it closed the restored sessions.
+    restored, *later = sorted(server.version_2.glob("snapshot.*"))
+    for file in later:
+        file.unlink()
     for zxid in range(4):
-        shutil.copy(newest, server.version_2 / f"snapshot.{zxid}")
+        shutil.copy(restored, server.version_2 / f"snapshot.{zxid}")
     run(NO_SETUID, server.program, "purge", server.data, "-n", 3)
     assert len(list(server.version_2.glob("snapshot.*"))) == 3
 
