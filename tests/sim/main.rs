@@ -2,7 +2,7 @@
 //! in one thread over a simulated network, disk and clock, with everything going wrong that can.
 //! One number, the seed, is one history: it happens again in exactly the same way.
 //!
-//! `cargo test --test sim`                       500 histories
+//! `cargo test --test sim`                       100 histories
 //! `SIM_SEED=17 cargo test --test sim`           one history, with its trace
 //! `SIM_SEEDS=5000 SIM_FROM=1000000 cargo test --test sim`
 //! `SIM_FROM=1000000000 …`                       histories in which disks are replaced (`disks.rs`)
@@ -16,7 +16,7 @@
 //! `SIM_FROM=9000000000 …`                       data that diverges silently (`divergence.rs`)
 //! `SIM_TRACES=dir …`                            saves every trace, to compare two commits
 //! `SIM_ALL=1 …`                                 continues after a failure, and lists all
-//! `SIM_SHORT=1 cargo test --test sim`           100 histories: before a commit
+//! `SIM_FULL=1 cargo test --test sim`            500 histories: in CI
 //! `SIM_LONG=1 cargo test --test sim`            50,000 histories, with `SIM_ALL`: before a release
 //! `SIM_SHARD=2/4 …`                             the second quarter of the seeds of each kind
 //! `SIM_OFFSET=123456 …`                         other seeds of each kind, as `tests/run --long`
@@ -196,10 +196,10 @@ fn offset() -> u64 {
 
 /// As many histories as were asked for.
 fn most() -> u64 {
-    match ["SIM_LONG", "SIM_SHORT"].map(std::env::var_os) {
+    match ["SIM_LONG", "SIM_FULL"].map(std::env::var_os) {
         [Some(_), _] => HISTORIES_LONG,
-        [None, Some(_)] => HISTORIES_SHORT,
-        [None, None] => HISTORIES,
+        [None, Some(_)] => HISTORIES,
+        [None, None] => HISTORIES_SHORT,
     }
 }
 

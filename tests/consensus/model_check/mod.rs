@@ -10,8 +10,8 @@
 //! therefore start at different stages of it, and run on from each state to the end in one order.
 //!
 //! `cargo test --test consensus model_check`
-//! `SIM_LONG=1 cargo test --test consensus model_check`   two steps deeper
-//! `SIM_SHORT=1 cargo test --test consensus model_check`  one step less
+//! `SIM_FULL=1 cargo test --test consensus model_check`   one step deeper: in CI
+//! `SIM_LONG=1 cargo test --test consensus model_check`   three steps deeper
 
 mod checks;
 mod clients;
@@ -122,10 +122,10 @@ impl Search {
 
 #[track_caller]
 fn assert_safe(scenario: Scenario, steps: usize) -> Coverage {
-    let depth = match ["SIM_LONG", "SIM_SHORT"].map(std::env::var_os) {
+    let depth = match ["SIM_LONG", "SIM_FULL"].map(std::env::var_os) {
         [Some(_), _] => steps + 2,
-        [None, Some(_)] => steps - 1,
-        [None, None] => steps,
+        [None, Some(_)] => steps,
+        [None, None] => steps - 1,
     };
     let mut search = Search::default();
     if let Err(message) = search.run(scenario, depth) {

@@ -1,6 +1,4 @@
-//! Cargo's build script: passes the Git commit to a release build, unless `IRONKEEPER_COMMIT` is
-//! set. It watches the sources instead of Git's files, because each run recompiles the crate. The
-//! program therefore names the commit at which its sources were last compiled.
+//! Cargo's build script: passes the Git commit to the compiler, and enables `internals` for tests.
 
 use std::env;
 use std::path::Path;
@@ -13,11 +11,23 @@ fn main() {
     let given = env::var(VARIABLE).ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(checked_out);
     println!("cargo::rustc-env={VARIABLE}={}", commit.as_deref().unwrap_or("unknown"));
+
+    // Cargo has no features for tests alone. A dependency of the crate on itself would enable
+    // this one, but the unit tests would then wait for a second build of the crate.
+    if !is_release() {
+        println!("cargo::rustc-cfg=feature=\"internals\"");
+    }
 }
 
+fn is_release() -> bool {
+    env::var("PROFILE").is_ok_and(|profile| profile == "release")
+}
+
+/// Watches the sources instead of Git's files, because each run recompiles the crate. The program
+/// therefore names the commit at which its sources were last compiled.
 fn checked_out() -> Option<String> {
     // Without its own `.git`, a copy of the sources could be inside another repository.
-    if env::var("PROFILE").ok()? != "release" || !Path::new(".git").exists() {
+    if !is_release() || !Path::new(".git").exists() {
         return None;
     }
     for path in ["Cargo.toml", "Cargo.lock", "src", "bin", "conf/docs"] {
