@@ -1,4 +1,4 @@
-//! Reuses the small buffers of transactions, on the thread that recycles them.
+//! Reuses the buffers of small transactions and of packets, on the thread that recycles them.
 //!
 //! A batch allocates and frees hundreds of buffers, while glibc caches seven of each size. The rest
 //! take its slow path, and new znodes fragment the memory that they free. Whether a buffer is
@@ -7,13 +7,12 @@
 use std::cell::RefCell;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::thread::LocalKey;
 
 use super::cache;
 
 const PREFETCH_GROUP: usize = 16;
 const MAX_LENGTH: usize = 2048;
-/// The memory of each of the three pools, and what a buffer takes besides its bytes.
+/// The memory of the pool of transactions, and what a buffer takes besides its bytes.
 const POOL_BYTES: usize = 1 << 20;
 const BUFFER_OVERHEAD: usize = 64;
 /// The capacities of the buffers for the packets of one link and batch, and how many are kept.
@@ -22,34 +21,33 @@ const PACKET_BUFFERS: usize = 8;
 
 thread_local! {
     static PACKETS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
-    static STRINGS: RefCell<Pool<String>> = const { RefCell::new(Pool::new()) };
-    static BOXED: RefCell<Pool<Box<[u8]>>> = const { RefCell::new(Pool::new()) };
-    static SHARED: RefCell<Pool<Arc<[u8]>>> = const { RefCell::new(Pool::new()) };
+    static SHARED: RefCell<Pool> = const { RefCell::new(Pool::new()) };
 }
 
-struct Pool<T> {
+struct Pool {
     /// The index is the length of the buffers.
-    by_length: Vec<Vec<T>>,
+    by_length: Vec<Vec<Arc<[u8]>>>,
     bytes: usize,
 }
 
-impl<T: AsRef<[u8]>> Pool<T> {
+impl Pool {
     const fn new() -> Self {
         Self { by_length: Vec::new(), bytes: 0 }
     }
 
-    fn take(&mut self, len: usize) -> Option<T> {
+    fn take(&mut self, len: usize) -> Option<Arc<[u8]>> {
         let buffers = self.by_length.get_mut(len)?;
         let buffer = buffers.pop()?;
         if buffers.len() % PREFETCH_GROUP == 0 {
-            cache::prefetch(buffers.iter().rev().take(PREFETCH_GROUP).map(T::as_ref));
+            cache::prefetch(buffers.iter().rev().take(PREFETCH_GROUP).map(Arc::as_ref));
         }
         self.bytes -= len + BUFFER_OVERHEAD;
         Some(buffer)
     }
 
     /// A full pool is emptied, so that lengths which are no longer used do not stay.
-    fn put(&mut self, len: usize, buffer: T) {
+    fn put(&mut self, buffer: Arc<[u8]>) {
+        let len = buffer.len();
         if len > MAX_LENGTH {
             return;
         }
@@ -64,36 +62,9 @@ impl<T: AsRef<[u8]>> Pool<T> {
     }
 }
 
-/// The pools are gone while their thread exits, when a destructor may still decode a reply.
-fn take<T: AsRef<[u8]>>(pool: &'static LocalKey<RefCell<Pool<T>>>, len: usize) -> Option<T> {
-    pool.try_with(|pool| pool.borrow_mut().take(len)).ok()?
-}
-
-/// An empty string with exactly this capacity.
-pub(crate) fn empty_string(capacity: usize) -> String {
-    let mut string = take(&STRINGS, capacity).unwrap_or_else(|| String::with_capacity(capacity));
-    // Only now, since an empty string would not have been prefetched.
-    string.clear();
-    string
-}
-
-pub(crate) fn string(text: &str) -> String {
-    let mut string = empty_string(text.len());
-    string.push_str(text);
-    string
-}
-
-pub(crate) fn boxed(bytes: &[u8]) -> Box<[u8]> {
-    let Some(mut buffer) = take(&BOXED, bytes.len()) else {
-        return bytes.into();
-    };
-    buffer.copy_from_slice(bytes);
-    buffer
-}
-
 pub(crate) fn shared(bytes: &[u8]) -> Arc<[u8]> {
     // The log thread or a link may still use a recycled buffer.
-    if let Some(mut buffer) = take(&SHARED, bytes.len())
+    if let Some(mut buffer) = SHARED.with_borrow_mut(|pool| pool.take(bytes.len()))
         && let Some(exclusive) = Arc::get_mut(&mut buffer)
     {
         exclusive.copy_from_slice(bytes);
@@ -107,6 +78,11 @@ pub(crate) fn packets() -> Vec<u8> {
     PACKETS.with_borrow_mut(Vec::pop).unwrap_or_else(|| Vec::with_capacity(*PACKET_BYTES.start()))
 }
 
+/// Whether this is a buffer of the pool, and not an exact copy of one.
+pub(crate) fn is_for_packets(buffer: &Vec<u8>) -> bool {
+    buffer.len() < buffer.capacity() && PACKET_BYTES.contains(&buffer.capacity())
+}
+
 pub(crate) fn recycle_packets(mut buffer: Vec<u8>) {
     buffer.clear();
     PACKETS.with_borrow_mut(|spare| {
@@ -116,16 +92,8 @@ pub(crate) fn recycle_packets(mut buffer: Vec<u8>) {
     });
 }
 
-pub(crate) fn recycle_string(string: String) {
-    STRINGS.with_borrow_mut(|pool| pool.put(string.capacity(), string));
-}
-
-pub(crate) fn recycle_boxed(buffer: Box<[u8]>) {
-    BOXED.with_borrow_mut(|pool| pool.put(buffer.len(), buffer));
-}
-
 pub(crate) fn recycle_shared(buffer: Arc<[u8]>) {
-    SHARED.with_borrow_mut(|pool| pool.put(buffer.len(), buffer));
+    SHARED.with_borrow_mut(|pool| pool.put(buffer));
 }
 
 #[cfg(test)]
@@ -134,15 +102,12 @@ mod tests {
 
     #[test]
     fn a_reused_buffer_has_only_the_new_content() {
-        let (text, bytes, arc) = (string("/old"), boxed(b"old"), shared(b"old"));
-        let addresses = [text.as_ptr(), bytes.as_ptr(), arc.as_ptr()];
-        recycle_string(text);
-        recycle_boxed(bytes);
-        recycle_shared(arc);
-        assert_eq!(*boxed(b"longer"), *b"longer");
-        let (text, bytes, arc) = (string("/new"), boxed(b"new"), shared(b"new"));
-        assert_eq!((&*text, &*bytes, &*arc), ("/new", &b"new"[..], &b"new"[..]));
-        assert_eq!([text.as_ptr(), bytes.as_ptr(), arc.as_ptr()], addresses);
+        let old = shared(b"old");
+        let address = old.as_ptr();
+        recycle_shared(old);
+        assert_eq!(*shared(b"longer"), *b"longer");
+        let new = shared(b"new");
+        assert_eq!((&*new, new.as_ptr()), (&b"new"[..], address));
     }
 
     #[test]
@@ -156,11 +121,11 @@ mod tests {
     fn a_pool_keeps_many_lengths_and_is_bounded() {
         let mut pool = Pool::new();
         let lengths = || (20..400).chain([MAX_LENGTH]);
-        lengths().chain([MAX_LENGTH + 1]).for_each(|len| pool.put(len, vec![0_u8; len]));
-        assert!(lengths().all(|len| pool.take(len) == Some(vec![0; len])));
+        lengths().chain([MAX_LENGTH + 1]).for_each(|len| pool.put(vec![0_u8; len].into()));
+        assert!(lengths().all(|len| pool.take(len) == Some(vec![0; len].into())));
         assert_eq!((pool.take(MAX_LENGTH + 1), pool.bytes), (None, 0));
-        pool.put(1, vec![0]);
-        (0..5_000).for_each(|_| pool.put(MAX_LENGTH, vec![0; MAX_LENGTH]));
+        pool.put(vec![0].into());
+        (0..5_000).for_each(|_| pool.put(vec![0; MAX_LENGTH].into()));
         let kept = std::iter::from_fn(|| pool.take(MAX_LENGTH)).count();
         assert!((1..=POOL_BYTES / MAX_LENGTH).contains(&kept) && pool.take(1).is_none());
     }

@@ -15,6 +15,7 @@ pub struct Seed(pub u64, pub u64);
 impl BuildHasher for Seed {
     type Hasher = Folded;
 
+    #[inline]
     fn build_hasher(&self) -> Folded {
         Folded { state: self.0 ^ self.1.rotate_left(32), key: self.1 ^ SPREAD }
     }
@@ -32,6 +33,7 @@ pub struct Folded {
 }
 
 impl Folded {
+    #[inline]
     fn fold(&mut self, word: u64) {
         let product = u128::from(self.state ^ word) * u128::from(self.key | 1);
         self.state = (product as u64) ^ ((product >> 64) as u64) ^ SPREAD;
@@ -52,6 +54,7 @@ fn tail(bytes: &[u8]) -> u64 {
 }
 
 impl Hasher for Folded {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
         let mut words = bytes.chunks_exact(8);
         for word in &mut words {
@@ -69,14 +72,17 @@ impl Hasher for Folded {
         self.fold(u64::from(v));
     }
 
+    #[inline]
     fn write_u64(&mut self, v: u64) {
         self.fold(v);
     }
 
+    #[inline]
     fn write_i64(&mut self, v: i64) {
         self.fold(v as u64);
     }
 
+    #[inline]
     fn finish(&self) -> u64 {
         // One more round with another multiplier, so that the high bits depend on all input.
         let product = u128::from(self.state) * u128::from(SPREAD);

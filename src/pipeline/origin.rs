@@ -13,7 +13,7 @@ pub struct ReplyTo {
     pub op: i32,
     pub caller: Caller,
     /// Present if the request is audited.
-    pub audited: Option<Audited>,
+    pub audited: Option<Box<Audited>>,
 }
 
 /// Where a request comes from, and who waits for its transaction.

@@ -234,8 +234,8 @@ impl LogBacklog {
         self.bytes += txn + TXN_OVERHEAD;
     }
 
-    pub fn durable(&mut self, txn: usize) {
-        self.bytes -= txn + TXN_OVERHEAD;
+    pub fn durable(&mut self, txns: usize, bytes: usize) {
+        self.bytes -= bytes + txns * TXN_OVERHEAD;
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -262,7 +262,7 @@ mod tests {
                 ordered += 1;
             }
             assert_eq!(ordered, LOG_BACKLOG / (txn + TXN_OVERHEAD) + 1);
-            backlog.durable(txn);
+            backlog.durable(1, txn);
             assert!(!backlog.is_behind());
         }
     }

@@ -10,8 +10,6 @@
 //! the ACK (3023); proposals must be contiguous (4925).
 
 use std::collections::VecDeque;
-use std::hint::black_box;
-use std::mem::discriminant;
 use std::sync::Arc;
 
 use super::deadlines::Deadlines;
@@ -22,10 +20,8 @@ use crate::wire::quorum::{
     read_inform_and_activate,
 };
 use crate::wire::{
-    LAST_EPOCH, Reader, Record, Txn, TxnHeader, TxnRecord, code, epoch_of, epoch_start, follows,
+    EncodedTxn, LAST_EPOCH, Reader, Record, Txn, code, epoch_of, epoch_start, follows,
 };
-
-const SPARE_RECORDS: usize = 1024;
 
 /// Such a leader gives new transactions zxids that its snapshot claims to contain, so no learner
 /// could replay them after a restart.
@@ -106,7 +102,7 @@ pub enum LearnerOutput {
     /// The tree that the leader has at one zxid: the one here is to be the same there.
     Compare(TreeState),
     /// Apply this transaction: it is committed.
-    Commit(Box<TxnRecord>, Arc<[u8]>),
+    Commit(EncodedTxn),
     /// The transaction committed just now is a reconfiguration: its text is in force.
     Activate {
         config: String,
@@ -156,27 +152,20 @@ enum Phase {
     Ended,
 }
 
-/// A proposal that is not committed yet.
+/// A proposal that is not committed yet. Its zxid is at hand without a cache miss.
 #[derive(Debug)]
 struct Proposal {
-    record: Box<TxnRecord>,
-    bytes: Arc<[u8]>,
-}
-
-impl Proposal {
-    fn zxid(&self) -> i64 {
-        self.record.header.zxid
-    }
+    zxid: i64,
+    txn: EncodedTxn,
 }
 
 /// The text of the configuration that a transaction proposes.
-pub(crate) fn proposed_config(record: &TxnRecord) -> Option<String> {
-    match &record.txn {
-        Txn::Reconfig(txn) => {
-            Some(String::from_utf8_lossy(txn.data.as_deref().unwrap_or_default()).into_owned())
-        }
-        _ => None,
+pub(crate) fn proposed_config(txn: &EncodedTxn) -> Option<String> {
+    if txn.header().op != code::RECONFIG {
+        return None;
     }
+    let Txn::Reconfig(txn) = txn.record().txn else { return None };
+    Some(String::from_utf8_lossy(txn.data.as_deref().unwrap_or_default()).into_owned())
 }
 
 /// The learner's state. See the module's documentation.
@@ -191,9 +180,6 @@ pub struct LearnerCore {
     /// What an earlier link has left in the log after `pending`, and the leader has yet to send
     /// again. NEWLEADER is acknowledged only after that, since its ACK is followed by theirs.
     kept: VecDeque<Proposal>,
-    /// Emptied boxes of committed proposals, for reuse.
-    #[expect(clippy::vec_box, reason = "the allocations are what is kept")]
-    spare: Vec<Box<TxnRecord>>,
     /// Zxid appended last.
     appended: i64,
     /// Commits received up to here; applied as soon as the tree is ready.
@@ -247,7 +233,6 @@ impl LearnerCore {
             epoch: 0,
             pending: VecDeque::new(),
             kept: VecDeque::new(),
-            spare: Vec::new(),
             appended: log.last_logged,
             committed: 0,
             ack_from: 0,
@@ -304,17 +289,14 @@ impl LearnerCore {
 
     /// Ends this learner. What it appended and has not seen committed is handed back: it is in the
     /// log, so memory must have it too before this server votes (ZOOKEEPER-2845).
-    pub fn into_uncommitted(self) -> impl Iterator<Item = (Box<TxnRecord>, Arc<[u8]>)> {
-        self.pending.into_iter().chain(self.kept).map(|p| (p.record, p.bytes))
+    pub fn into_uncommitted(self) -> impl Iterator<Item = EncodedTxn> {
+        self.pending.into_iter().chain(self.kept).map(|p| p.txn)
     }
 
     /// Takes back what an earlier link to this leader has left uncommitted. The TRUNC that follows
     /// then only says how much of it is committed, and the log stays as it is.
-    pub(crate) fn restore_uncommitted(
-        &mut self,
-        proposals: impl IntoIterator<Item = (TxnRecord, Arc<[u8]>)>,
-    ) {
-        let proposal = |(record, bytes)| Proposal { record: Box::new(record), bytes };
+    pub(crate) fn restore_uncommitted(&mut self, proposals: impl IntoIterator<Item = EncodedTxn>) {
+        let proposal = |txn: EncodedTxn| Proposal { zxid: txn.header().zxid, txn };
         self.kept.extend(proposals.into_iter().map(proposal));
     }
 
@@ -503,7 +485,7 @@ impl LearnerCore {
             }
             packet::TRUNC if !self.kept.is_empty() => {
                 self.committed = packet.zxid;
-                let committed = self.kept.partition_point(|p| p.zxid() <= packet.zxid);
+                let committed = self.kept.partition_point(|p| p.zxid <= packet.zxid);
                 self.pending.extend(self.kept.drain(..committed));
                 self.apply_committed(out);
             }
@@ -600,16 +582,15 @@ impl LearnerCore {
         bytes: Arc<[u8]>,
         out: &mut Vec<LearnerOutput>,
     ) -> Result<(), String> {
-        let record = TxnRecord::read(&mut Reader::new(&bytes))
-            .map_err(|e| violation!("malformed proposal: {e}"))?;
-        let zxid = record.header.zxid;
+        let txn = EncodedTxn::parse(bytes).map_err(|e| violation!("malformed proposal: {e}"))?;
+        let zxid = txn.header().zxid;
         // Only a sync repeats transactions. Java also reuses a zxid for an undecodable request.
-        if self.is_serving() && zxid <= self.committed && !matches!(record.txn, Txn::Error(_)) {
+        if self.is_serving() && zxid <= self.committed && txn.header().op != code::ERROR {
             return Err(self.reject_epoch("PROPOSAL", zxid));
         }
-        if let Some(kept) = self.kept.front().filter(|kept| kept.zxid() <= zxid) {
+        if let Some(kept) = self.kept.front().filter(|kept| kept.zxid <= zxid) {
             // Servers that are restored from a copy can lead an epoch of the same number again.
-            if kept.bytes != bytes {
+            if kept.txn != txn {
                 self.tree_in_doubt = true;
                 return Err(format!("proposal {zxid:#x} differs from the one in the log"));
             }
@@ -623,40 +604,20 @@ impl LearnerCore {
                 return Err(format!("proposal out of order: {zxid:#x} does not follow {last:#x}"));
             }
             self.appended = zxid;
-            let config = proposed_config(&record).filter(|_| !self.is_superseded(zxid));
+            let config = proposed_config(&txn).filter(|_| !self.is_superseded(zxid));
             out.extend(config.map(LearnerOutput::LastSeenConfig));
-            out.push(LearnerOutput::Append { zxid, bytes: Arc::clone(&bytes) });
+            out.push(LearnerOutput::Append { zxid, bytes: Arc::clone(txn.bytes()) });
         }
         // A proposal that came with the history may come once more with what is outstanding.
-        if zxid > self.pending.back().map_or(self.committed, Proposal::zxid) {
-            let record = match self.spare.pop() {
-                Some(mut spare) => {
-                    *spare = record;
-                    spare
-                }
-                None => Box::new(record),
-            };
-            self.pending.push_back(Proposal { record, bytes });
+        if zxid > self.pending.back().map_or(self.committed, |p| p.zxid) {
+            self.pending.push_back(Proposal { zxid, txn });
         }
         Ok(())
     }
 
     /// Loads the oldest proposals into the CPU cache, which they have left while they were logged.
     pub(crate) fn prefetch(&self, count: usize) {
-        let oldest = self.pending.iter().take(count);
-        let touch = |p: &Proposal| (p.zxid(), p.record.digest, discriminant(&p.record.txn));
-        oldest.clone().for_each(|proposal| _ = black_box(touch(proposal)));
-        cache::prefetch(oldest.map(|proposal| &*proposal.bytes));
-    }
-
-    /// Takes the record out of a [`LearnerOutput::Commit`], and keeps its box for a later proposal.
-    pub(crate) fn unbox(&mut self, mut boxed: Box<TxnRecord>) -> TxnRecord {
-        let empty = TxnRecord { header: TxnHeader::default(), txn: Txn::Error(0), digest: None };
-        let record = std::mem::replace(&mut *boxed, empty);
-        if self.spare.len() < SPARE_RECORDS {
-            self.spare.push(boxed);
-        }
-        record
+        cache::prefetch(self.pending.iter().take(count).map(|p| &**p.txn.bytes()));
     }
 
     /// A hole would be propagated by every later DIFF (ZOOKEEPER-4925). Java's leaders may send one
@@ -670,12 +631,12 @@ impl LearnerCore {
             return Ok(());
         }
         // Much that is committed may wait here for the tree.
-        let is_committed = |p: &Proposal| p.zxid() <= self.committed;
+        let is_committed = |p: &Proposal| p.zxid <= self.committed;
         let next = match self.pending.front().is_some_and(is_committed) {
             true => self.pending.partition_point(is_committed),
             false => 0,
         };
-        let expected = self.pending.get(next).map(Proposal::zxid);
+        let expected = self.pending.get(next).map(|p| p.zxid);
         if expected != Some(zxid) {
             return Err(violation!("Committing {zxid:#x}, but next proposal is {expected:#x?}"));
         }
@@ -695,9 +656,9 @@ impl LearnerCore {
         if zxid <= self.committed {
             return Ok(());
         }
-        let proposed = self.pending.iter().find(|p| p.zxid() == zxid);
+        let proposed = self.pending.iter().find(|p| p.zxid == zxid);
         let config = proposed
-            .and_then(|p| proposed_config(&p.record))
+            .and_then(|p| proposed_config(&p.txn))
             .ok_or_else(|| format!("cannot activate {zxid:#x}: not a pending reconfiguration"))?;
         self.on_commit(zxid, out)?;
         out.push(LearnerOutput::Activate { config, designated_leader });
@@ -705,23 +666,23 @@ impl LearnerCore {
     }
 
     fn apply_committed(&mut self, out: &mut Vec<LearnerOutput>) {
-        while self.tree_ready && self.pending.front().is_some_and(|p| p.zxid() <= self.committed) {
+        while self.tree_ready && self.pending.front().is_some_and(|p| p.zxid <= self.committed) {
             if let Some(p) = self.pending.pop_front() {
-                out.push(LearnerOutput::Commit(p.record, p.bytes));
+                out.push(LearnerOutput::Commit(p.txn));
             }
         }
     }
 
     /// The configuration of the last committed reconfiguration that still waits for the tree.
     pub(crate) fn unapplied_config(&self) -> Option<String> {
-        let mut committed = self.pending.iter().rev().filter(|p| p.zxid() <= self.committed);
-        committed.find_map(|p| proposed_config(&p.record))
+        let mut committed = self.pending.iter().rev().filter(|p| p.zxid <= self.committed);
+        committed.find_map(|p| proposed_config(&p.txn))
     }
 
     /// An observer's proposal and commit in one.
     fn on_inform(&mut self, bytes: Arc<[u8]>, out: &mut Vec<LearnerOutput>) -> Result<(), String> {
         self.on_proposal(bytes, out)?;
-        match self.pending.back().map(Proposal::zxid) {
+        match self.pending.back().map(|p| p.zxid) {
             Some(zxid) => self.on_commit(zxid, out),
             None => Ok(()),
         }
@@ -796,13 +757,15 @@ impl LearnerCore {
     }
 
     /// The ACKs of all that has been appended, for who sends them as soon as it is durable.
-    pub fn acknowledge_appended(&mut self) -> impl Iterator<Item = QuorumPacket> + use<> {
+    pub fn acknowledge_appended(
+        &mut self,
+    ) -> impl DoubleEndedIterator<Item = QuorumPacket> + use<> {
         self.acknowledge(self.appended)
     }
 
     /// An ACK for each proposal of this epoch up to `upto` that has had none, as Java's leader
     /// wants it. They are contiguous by [`Self::is_next`].
-    fn acknowledge(&mut self, upto: i64) -> impl Iterator<Item = QuorumPacket> + use<> {
+    fn acknowledge(&mut self, upto: i64) -> impl DoubleEndedIterator<Item = QuorumPacket> + use<> {
         let acknowledges = matches!(self.phase, Phase::AwaitsUpToDate | Phase::Serving);
         let first = (self.ack_from + 1).max(epoch_start(self.epoch) + 1);
         let last = if acknowledges && !self.settings.observer { upto } else { self.ack_from };

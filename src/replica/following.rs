@@ -25,7 +25,7 @@ use crate::quorum::session_key::KeyInput;
 use crate::wire::data_report::Condition;
 use crate::wire::election::Abstention;
 use crate::wire::quorum::{PacketBatch, QuorumPacket, SessionTouch, packet, write_touches};
-use crate::wire::{Txn, TxnRecord, epoch_of, time_of};
+use crate::wire::{EncodedTxn, code, epoch_of, time_of};
 
 impl Replica {
     pub(super) fn start_following(
@@ -285,10 +285,7 @@ impl Replica {
                     self.log.append_unlogged(zxid);
                 }
             }
-            LearnerOutput::Commit(record, bytes) => {
-                let record = following.unbox(record);
-                self.on_committed(record, bytes, cx, out);
-            }
+            LearnerOutput::Commit(txn) => self.on_committed(txn, cx, out),
             LearnerOutput::LastSeenConfig(text) => self.see_config_text(&text, cx, out),
             LearnerOutput::Activate { config, designated_leader } => {
                 self.activate_text(&config, designated_leader, cx, out);
@@ -401,30 +398,33 @@ impl Replica {
     }
 
     /// Queues a committed transaction to be applied, and relays it to this server's observers.
-    fn on_committed(&mut self, record: TxnRecord, bytes: Arc<[u8]>, cx: Cx<'_>, out: &mut Outputs) {
+    fn on_committed(&mut self, txn: EncodedTxn, cx: Cx<'_>, out: &mut Outputs) {
         let following = self.role.following();
+        let header = txn.header();
         self.metrics.learner_commit_received_count.add(1);
-        let latency = &self.metrics.commit_propagation_latency;
-        count_latency(latency, record.header.time, cx.now);
-        let (session, zxid) = (record.header.client_id, record.header.zxid);
-        let reconfig = matches!(record.txn, Txn::Reconfig(_));
+        count_latency(&self.metrics.commit_propagation_latency, header.time, cx.now);
+        let (session, zxid) = (header.client_id, header.zxid);
+        let reconfig = header.op == code::RECONFIG;
         if reconfig && !following.serves() {
-            following.synced_config = proposed_config(&record);
+            following.synced_config = proposed_config(&txn);
         }
         if reconfig {
             self.recovery.may_have_logged_reconfig(zxid);
         }
-        if is_session_move(&record) {
+        if is_session_move(&txn) {
             self.connections.session_moved(session);
         }
+        let relayed = following.observers.is_some().then(|| Arc::clone(txn.bytes()));
         if let Some(hold) = &mut self.hold {
-            hold.apply((record, Arc::clone(&bytes)), &mut self.commits, &mut self.connections, out);
+            hold.apply(txn, &mut self.commits, &mut self.connections, out);
         } else {
-            let origin = following.forwarded.take_origin(&record);
-            self.commits.push(Work::Txn { record, bytes: Arc::clone(&bytes), origin });
+            let origin = following.forwarded.take_origin(&header);
+            self.commits.push(Work::Txn { txn, origin });
             following.forwarded.pending.release_deferred(session, &mut self.commits);
         }
-        self.as_observer_master(cx, out, |core, o| core.committed(zxid, bytes, reconfig, o));
+        if let Some(bytes) = relayed {
+            self.as_observer_master(cx, out, |core, o| core.committed(zxid, bytes, reconfig, o));
+        }
     }
 
     /// Handles the leader's answer to a REVALIDATE of this server or of one of its observers.
@@ -543,10 +543,8 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::tree::{CONFIG_NODE, DataTree, TreeOptions};
-    use crate::wire::TxnHeader;
-    use crate::wire::txn::SetDataTxn;
+    use crate::wire::txn::{SetDataTxn, Txn, TxnHeader, TxnRecord};
 
     #[test]
     fn a_configuration_that_a_client_has_written_is_ignored() {

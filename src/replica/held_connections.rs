@@ -17,15 +17,15 @@ mod handover;
 use std::collections::VecDeque;
 
 use super::outputs::Outputs;
+use super::requests::PendingRequests;
 use super::requests::commit_queue::CommitQueue;
-use super::requests::{LoggedTxn, PendingRequests};
 use super::sessions::Connections;
 use super::sessions::expiry::is_next_epoch;
 use crate::pipeline::CloseReason;
 use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::history::{CommittedLog, digest_after};
 use crate::pipeline::outbox::IoOutbox;
-use crate::wire::{Txn, TxnDigest, TxnHeader, code, epoch_of};
+use crate::wire::{EncodedTxn, TxnDigest, TxnHeader, code, epoch_of};
 
 /// The leadership under which the held connections were last served.
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +56,7 @@ pub(super) struct Hold {
     pub tenure: Tenure,
     pub requests: PendingRequests,
     /// The end of the log that the tree does not have yet.
-    pub uncommitted: VecDeque<LoggedTxn>,
+    pub uncommitted: VecDeque<EncodedTxn>,
     /// The replies and watch events that are sent on resumption.
     pub io: IoOutbox,
     /// A quorum has confirmed the new leader and its history.
@@ -68,23 +68,23 @@ impl Hold {
     /// transaction of a held session means that the session has moved or expired.
     pub fn apply(
         &mut self,
-        (record, bytes): LoggedTxn,
+        txn: EncodedTxn,
         commits: &mut CommitQueue,
         connections: &mut Connections,
         out: &mut Outputs,
     ) {
-        let session = record.header.client_id;
-        let xid = record.header.cxid;
-        let is_upgrade = record.header.op == code::CREATE_SESSION;
+        let header = txn.header();
+        let (session, xid) = (header.client_id, header.cxid);
+        let is_upgrade = header.op == code::CREATE_SESSION;
         let mut origin = Origin::Nobody;
         if !is_upgrade && self.requests.next_write(session) == Some(xid) {
             // A quorum has accepted a later write, which confirms each `sync` before it.
             while self.requests.complete_sync(session, commits) {}
-            origin = self.requests.take_write(&record.header).map_or(origin, Origin::Client);
+            origin = self.requests.take_write(&header).map_or(origin, Origin::Client);
         } else if !is_upgrade {
             connections.close(session, CloseReason::SessionMoved, out);
         }
-        commits.push(Work::Txn { record, bytes, origin });
+        commits.push(Work::Txn { txn, origin });
         self.requests.release_deferred(session, commits);
     }
 
@@ -96,36 +96,34 @@ impl Hold {
             && self.has_uncommitted(committed + 1)
     }
 
-    fn uncommitted_reconfig(&self) -> Option<&TxnHeader> {
-        let mut records = self.uncommitted.iter().map(|(record, _)| record);
-        records.rfind(|record| matches!(record.txn, Txn::Reconfig(_))).map(|record| &record.header)
+    fn uncommitted_reconfig(&self) -> Option<TxnHeader> {
+        self.uncommitted.iter().map(EncodedTxn::header).rfind(|header| header.op == code::RECONFIG)
     }
 
     pub fn has_uncommitted(&self, zxid: i64) -> bool {
-        self.uncommitted.iter().any(|(record, _)| record.header.zxid == zxid)
+        self.uncommitted.iter().any(|txn| txn.header().zxid == zxid)
     }
 
     /// The logged digest after the uncommitted transaction `zxid`.
     pub fn digest_at(&self, zxid: i64, applied: &CommittedLog) -> Option<TxnDigest> {
-        let upto = self.uncommitted.iter().position(|(record, _)| record.header.zxid == zxid)?;
-        let newest_first = self.uncommitted.range(..=upto).rev().map(|(_, bytes)| &**bytes);
+        let upto = self.uncommitted.iter().position(|txn| txn.header().zxid == zxid)?;
+        let newest_first = self.uncommitted.range(..=upto).rev().map(|txn| &**txn.bytes());
         digest_after(newest_first.chain(applied.back_from(zxid)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::wire::TxnRecord;
+    use crate::wire::{Txn, TxnRecord};
 
     #[test]
     fn proposals_are_kept_only_if_they_are_unapplied_and_of_the_same_epoch() {
         let zxid = |epoch: i64, counter: i64| epoch << 32 | counter;
         let logged = |zxid| {
-            let header = TxnHeader { zxid, ..TxnHeader::default() };
-            (TxnRecord { header, txn: Txn::Error(0), digest: None }, Arc::from([]))
+            let header = TxnHeader { zxid, op: code::ERROR, ..TxnHeader::default() };
+            let record = TxnRecord { header, txn: Txn::Error(0), digest: None };
+            EncodedTxn::parse(record.to_bytes().into()).unwrap()
         };
         let hold = Hold {
             since: 0,

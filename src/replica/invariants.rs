@@ -15,7 +15,7 @@ impl Replica {
         assert!(self.lease().is_none() || self.role_serves(), "a lease without a leader");
         let held = self.hold.iter().flat_map(|hold| &hold.uncommitted);
         let queued = self.commits.unapplied().map(|(zxid, _)| zxid);
-        let unapplied = queued.chain(held.map(|(record, _)| record.header.zxid));
+        let unapplied = queued.chain(held.map(|txn| txn.header().zxid));
         assert!(unapplied.is_sorted_by(|a, b| a < b), "unapplied transactions are out of order");
         if self.role_serves() {
             assert!(!self.recovery.is_recovering(), "a recovering member serves");
@@ -78,9 +78,13 @@ impl Replica {
         assert!(hold.since <= cx.now.mono, "a hold from the future");
         assert!(!hold.is_confirmed || self.role_serves(), "a hold confirmed without a leader");
         assert!(!self.may_resume(), "connections are held for no reason");
-        if let Some((last, _)) = hold.uncommitted.back() {
+        if let Some(last) = hold.uncommitted.back() {
             assert!(!self.role_serves(), "an established leader has left transactions undecided");
-            assert_eq!(last.header.zxid, self.log.last_zxid(), "the hold lacks the end of the log");
+            assert_eq!(
+                last.header().zxid,
+                self.log.last_zxid(),
+                "the hold lacks the end of the log"
+            );
         }
     }
 }

@@ -22,11 +22,14 @@ use crate::wire::time_of;
 /// What has become durable when the log reports a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogMark {
+    /// A run of transactions of the same flush and the same time.
     Appended {
+        /// The last of the run.
         zxid: i64,
-        /// When the leader created the transaction, wall-clock ms.
+        /// When the leader created the transactions, wall-clock ms.
         time: i64,
-        /// Its size in bytes.
+        count: usize,
+        /// Their total size in bytes.
         len: usize,
     },
     AcceptedEpoch(i64),
@@ -200,8 +203,8 @@ impl LogTracker {
     pub fn pop_durable(&mut self, token: Token) -> Option<LogMark> {
         self.pending.front().filter(|(needed, _)| *needed <= token)?;
         let (_, mark) = self.pending.pop_front()?;
-        if let LogMark::Appended { len, .. } = mark {
-            self.backlog.durable(len);
+        if let LogMark::Appended { count, len, .. } = mark {
+            self.backlog.durable(count, len);
         }
         Some(mark)
     }
@@ -214,7 +217,14 @@ impl LogTracker {
         let (time, len) = (time_of(&txn).unwrap_or_default(), txn.len());
         out.log.push(LogOrder::Do(LogCommand::Append { zxid, txn }));
         self.backlog.ordered(len);
-        self.mark_next_flush(LogMark::Appended { zxid, time, len });
+        match self.pending.back_mut() {
+            Some((token, LogMark::Appended { zxid: last, time: run_time, count, len: total }))
+                if *token == self.next_token && *run_time == time =>
+            {
+                (*last, *count, *total) = (zxid, *count + 1, *total + len);
+            }
+            _ => self.mark_next_flush(LogMark::Appended { zxid, time, count: 1, len }),
+        }
     }
 
     /// Extends the history by a transaction that stays in memory only.

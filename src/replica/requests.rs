@@ -8,13 +8,12 @@ mod proposing;
 pub(super) mod sequencer;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use crate::base::hash::IdMap;
 use crate::base::request_buffers;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{ReplyTo, Work};
-use crate::wire::{TxnHeader, TxnRecord, code};
+use crate::wire::{EncodedTxn, TxnHeader, code};
 use commit_queue::CommitQueue;
 
 const SPARE_QUEUES: usize = 128;
@@ -52,16 +51,13 @@ impl Pending {
     }
 }
 
-/// A transaction, decoded and as logged.
-pub(super) type LoggedTxn = (TxnRecord, Arc<[u8]>);
-
 /// What a role leaves behind when it ends.
 #[derive(Default)]
 pub(super) struct Unfinished {
     /// The unanswered requests with their sessions, each session's in order.
     pub requests: Vec<(i64, Pending)>,
     /// Logged, but not known to be committed. Memory must get what survives (ZOOKEEPER-2845).
-    pub uncommitted: Vec<LoggedTxn>,
+    pub uncommitted: Vec<EncodedTxn>,
 }
 
 /// Invariant: no queue begins with a [`Pending::Local`], except just after `take_write`.

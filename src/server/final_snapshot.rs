@@ -13,7 +13,7 @@ use crate::storage::StorageError;
 use crate::storage::log_reader::LogCursor;
 use crate::storage::state::last_log;
 use crate::tree::{DataTree, Db};
-use crate::wire::{Reader, Record, TxnRecord};
+use crate::wire::TxnRecord;
 
 /// Counted from the start of the shutdown, and within its limit.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,7 +67,7 @@ impl FinalSnapshot {
         let mut cursor = LogCursor::after(disk, &dir, Some(tree.last_zxid()))?;
         while cursor.advance(disk)? {
             let (last, next) = (tree.last_zxid(), cursor.record().zxid);
-            match TxnRecord::read(&mut Reader::new(cursor.record().bytes)) {
+            match TxnRecord::from_bytes(cursor.record().bytes) {
                 Ok(record) if cursor.gap().is_none() => {
                     tree.apply(&record.header, &record.txn, &mut |_| {});
                 }

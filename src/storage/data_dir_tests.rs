@@ -16,7 +16,7 @@ use crate::storage::{disk, layout, set_aside};
 use crate::tree::{DIGEST_VERSION, DataTree, TreeOptions};
 use crate::wire::data_report::Condition;
 use crate::wire::txn::CreateTxn;
-use crate::wire::{Record, Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
+use crate::wire::{Txn, TxnDigest, TxnHeader, TxnRecord, epoch_start};
 
 struct Member {
     disk: MemDisk,
@@ -55,8 +55,13 @@ impl Member {
     /// Applies and encodes a create. `offset` is added to the digest, as an unknown charset would.
     fn create(&mut self, zxid: i64, offset: i64) -> Vec<u8> {
         let (path, acl) = (format!("/{}-{zxid}", self.name), Vec::new().into());
-        let txn =
-            Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 });
+        let txn = Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl,
+            ephemeral: false,
+            parent_cversion: -1,
+        });
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: self.time, op: txn.op() };
         self.tree.apply(&header, &txn, &mut |_| {});
         let digest =

@@ -13,7 +13,7 @@ use super::layout::Layout;
 use super::log_reader::{Bookmark, LogCursor, RawTxn, files_after, log_files};
 use super::snap_store;
 use super::state::watermark::Watermark;
-use crate::wire::{Reader, Record, TxnDigest, TxnRecord, code, follows};
+use crate::wire::{TxnDigest, TxnRecord, code, follows};
 
 /// Where a transaction says what it is; those that were refused change nothing.
 const OP: std::ops::Range<usize> = 28..32;
@@ -68,7 +68,7 @@ impl LogRange {
             }
             pace(&mut unreported, bytes, progress)?;
         }
-        let digest = TxnRecord::read(&mut Reader::new(&last_change)).ok().and_then(|r| r.digest);
+        let digest = TxnRecord::from_bytes(&last_change).ok().and_then(|r| r.digest);
         let snapshots = snap_store::snapshots(disk, &layout.snap_dir())?;
         let snapshots = snapshots.into_iter().map(|snapshot| snapshot.zxid).collect();
         let watermark = Watermark::load(disk, layout)?;

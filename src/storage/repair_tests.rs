@@ -13,7 +13,7 @@ use super::tests::{load, run_batch};
 use super::verify::Defect;
 use super::*;
 use crate::tree::{DataTree, FrozenTree, TreeBuilder, TreeOptions, Values};
-use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code, epoch_start};
+use crate::wire::{Txn, TxnHeader, TxnRecord, code, epoch_start};
 
 fn dirs() -> Layout {
     Layout::new("/d", None)

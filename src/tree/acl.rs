@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::wire::Acl;
+use crate::wire::encoded_acl::EncodedAcl;
 
 use super::segmented_map::SegmentedMap;
 use crate::base::hash::Seed;
@@ -69,6 +70,8 @@ pub(super) struct AclTable {
     by_list: SegmentedMap<Arc<[Acl]>, AclId>,
     free: Vec<AclId>,
     bytes: usize,
+    /// The encoding of the list that a transaction has acquired last, while the list is in use.
+    last: Option<(Vec<u8>, AclId)>,
 }
 
 impl AclTable {
@@ -78,7 +81,7 @@ impl AclTable {
         by_list.insert(open.clone(), AclId::OPEN);
         let mut lists = AclLists::default();
         lists.push(open);
-        Self { lists, uses: vec![1], by_list, free: Vec::new(), bytes: 0 }
+        Self { lists, uses: vec![1], by_list, free: Vec::new(), bytes: 0, last: None }
     }
 
     /// A copy that supports only [`Self::get`] and [`Self::bytes`].
@@ -89,6 +92,7 @@ impl AclTable {
             by_list: SegmentedMap::new(Seed::default()),
             free: Vec::new(),
             bytes: self.bytes,
+            last: None,
         }
     }
 
@@ -121,6 +125,20 @@ impl AclTable {
             None => self.add(acl.into()),
         };
         self.retain(id);
+        id
+    }
+
+    /// As [`Self::acquire`]. Most creates have the open list, or that of the previous one.
+    pub fn acquire_encoded(&mut self, acl: &EncodedAcl<'_>) -> AclId {
+        if acl.is_open() {
+            return AclId::OPEN;
+        }
+        if let Some(&(_, id)) = self.last.as_ref().filter(|(bytes, _)| bytes == acl.bytes()) {
+            self.retain(id);
+            return id;
+        }
+        let id = self.acquire(&acl.list());
+        self.last = Some((acl.bytes().into(), id));
         id
     }
 
@@ -161,6 +179,7 @@ impl AclTable {
             self.bytes -= acl_bytes(&acl);
             self.by_list.remove(&acl);
             self.free.push(id);
+            self.last.take_if(|(_, last)| *last == id);
         }
     }
 
@@ -188,6 +207,18 @@ mod tests {
         table.release(a);
         assert_eq!(table.lists.iter().map(|(id, _)| id).collect::<Vec<_>>(), [b]);
         assert_eq!(table.acquire(&Acl::world(4)), a, "the free place is used again");
+    }
+
+    #[test]
+    fn an_encoded_list_is_counted_and_does_not_outlive_its_place() {
+        let mut table = AclTable::new(Seed::default());
+        let read = EncodedAcl::from(Acl::world(1));
+        let ids = [table.acquire_encoded(&read), table.acquire_encoded(&read)];
+        assert_eq!((ids[1], table.uses(ids[0])), (ids[0], 2));
+        ids.into_iter().for_each(|id| table.release(id));
+        assert_eq!(table.acquire(&Acl::world(2)), ids[0], "another list takes the place");
+        let again = table.acquire_encoded(&read);
+        assert_eq!(**table.get(again), *Acl::world(1));
     }
 
     #[test]

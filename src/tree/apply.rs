@@ -4,8 +4,10 @@
 //! Applying again what a fuzzy snapshot of Java's already contains gives the same tree:
 //! errors are results here, not failures.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::wire::encoded_acl::EncodedAcl;
 use crate::wire::txn::{SetAclTxn, SetDataTxn};
 use crate::wire::{
     Acl, ErrorCode, EventType, Stat, StatPersisted, Txn, TxnDigest, TxnHeader, TxnRecord, code,
@@ -59,27 +61,41 @@ impl Trigger<'_> {
 /// Whoever is told of changes as they are made.
 pub type OnTrigger<'f> = &'f mut dyn FnMut(&Trigger<'_>);
 
+/// For each operation of a transaction, the znode that prep has found for it: the parent of a create,
+/// or else the znode that it changes. Without one, applying looks the path up.
+pub type Found<'f> = &'f mut dyn Iterator<Item = Option<NodeId>>;
+
 type Outcome = Result<Option<Stat>, ErrorCode>;
 
 /// A node to be created.
 struct NewNode<'a> {
     path: &'a str,
     data: Option<&'a [u8]>,
-    acl: &'a [Acl],
+    acl: &'a EncodedAcl<'a>,
     owner: i64,
     parent_cversion: i32,
 }
 
 impl DataTree {
-    /// Applies a transaction. `triggers` is told of changes that watches may wait for, in the order
-    /// in which Java fires them.
+    /// As [`Self::apply_record`], without a comparison of digests.
     pub fn apply<'a>(
         &mut self,
         header: &TxnHeader,
         txn: &'a Txn,
         triggers: OnTrigger<'_>,
     ) -> Applied<'a> {
-        let applied = self.apply_one(header, txn, triggers);
+        self.apply_whole(header, txn, &mut std::iter::empty(), triggers)
+    }
+
+    #[inline]
+    fn apply_whole<'a>(
+        &mut self,
+        header: &TxnHeader,
+        txn: &'a Txn,
+        found: Found<'_>,
+        triggers: OnTrigger<'_>,
+    ) -> Applied<'a> {
+        let applied = self.apply_one(header, txn, found, triggers);
         // Only now, not with the first part of a multi (ZOOKEEPER-3127): a snapshot must never
         // claim a transaction of which it has only half.
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -89,13 +105,24 @@ impl DataTree {
         applied
     }
 
-    /// [`DataTree::apply`], then compares digests if the record has one.
+    /// Applies a transaction, and compares digests if the record has one. `triggers` is told of
+    /// changes that watches may wait for, in the order in which Java fires them.
     pub fn apply_record<'a>(
         &mut self,
         record: &'a TxnRecord,
         triggers: OnTrigger<'_>,
     ) -> Applied<'a> {
-        let applied = self.apply(&record.header, &record.txn, triggers);
+        self.apply_prepared(record, &mut std::iter::empty(), triggers)
+    }
+
+    /// As [`Self::apply_record`], on the server that has prepared the transaction.
+    pub fn apply_prepared<'a>(
+        &mut self,
+        record: &'a TxnRecord,
+        found: Found<'_>,
+        triggers: OnTrigger<'_>,
+    ) -> Applied<'a> {
+        let applied = self.apply_whole(&record.header, &record.txn, found, triggers);
         if let Some(digest) = &record.digest {
             self.compare_digest(record.header.zxid, digest);
         } else if !matches!(record.txn, Txn::Error(_)) {
@@ -125,10 +152,12 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         parts: &'a [Txn],
+        found: Found<'_>,
         triggers: OnTrigger<'_>,
     ) -> Applied<'a> {
         let failed = parts.iter().any(|txn| matches!(txn, Txn::Error(_)));
-        let mut whole = Applied { op: code::MULTI, ..Applied::default() };
+        let sub = Vec::with_capacity(parts.len());
+        let mut whole = Applied { op: code::MULTI, sub, ..Applied::default() };
         let mut error_seen = false;
         for txn in parts {
             error_seen |= matches!(txn, Txn::Error(_));
@@ -143,7 +172,7 @@ impl DataTree {
                 | Txn::SetAcl(_)
                 | Txn::Reconfig(_)
                 | Txn::Multi(_) => break, // no leader makes these; Java stops here, too
-                _ => self.apply_one(header, txn, triggers),
+                _ => self.apply_one(header, txn, found, triggers),
             };
             if whole.err == 0 {
                 whole.err = part.err;
@@ -157,8 +186,10 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txn: &'a Txn,
+        all_found: Found<'_>,
         triggers: OnTrigger<'_>,
     ) -> Applied<'a> {
+        let found = if matches!(txn, Txn::Multi(_)) { None } else { all_found.next().flatten() };
         let (path, outcome) = match txn {
             Txn::Create(t) | Txn::Create2(t) => {
                 let owner = if t.ephemeral { header.client_id } else { 0 };
@@ -169,7 +200,7 @@ impl DataTree {
                     owner,
                     parent_cversion: t.parent_cversion,
                 };
-                (Some(&t.path), self.create(header, &node, triggers))
+                (Some(&t.path), self.create(header, &node, found, triggers))
             }
             Txn::CreateContainer(t) => {
                 let node = NewNode {
@@ -179,7 +210,7 @@ impl DataTree {
                     owner: CONTAINER_OWNER,
                     parent_cversion: t.parent_cversion,
                 };
-                (Some(&t.path), self.create(header, &node, triggers))
+                (Some(&t.path), self.create(header, &node, found, triggers))
             }
             Txn::CreateTtl(t) => {
                 let create = |owner| NewNode {
@@ -190,18 +221,18 @@ impl DataTree {
                     parent_cversion: t.parent_cversion,
                 };
                 let node = ttl_owner(t.ttl).map(create).ok_or(ErrorCode::BadArguments);
-                let outcome = node.and_then(|node| self.create(header, &node, triggers));
+                let outcome = node.and_then(|node| self.create(header, &node, found, triggers));
                 self.ttls_created += i64::from(outcome.is_ok());
                 (Some(&t.path), outcome)
             }
             Txn::Delete(path) | Txn::DeleteContainer(path) => {
-                (Some(path), self.delete(path, header.zxid, triggers).map(|()| None))
+                (Some(path), self.delete(path, found, header.zxid, triggers).map(|()| None))
             }
             Txn::SetData(t) | Txn::Reconfig(t) => {
                 if matches!(txn, Txn::Reconfig(_)) {
                     self.previous_config = Some(self.config().unwrap_or_default().into());
                 }
-                (Some(&t.path), self.set_data(t, header.zxid, header.time, triggers))
+                (Some(&t.path), self.set_data(t, found, header.zxid, header.time, triggers))
             }
             Txn::SetAcl(t) => (Some(&t.path), self.set_acl(t)),
             Txn::Check(path, _) => (Some(path), Ok(None)),
@@ -215,25 +246,37 @@ impl DataTree {
                 (None, Ok(None))
             }
             Txn::Error(err) => return error(*err),
-            Txn::Multi(parts) => return self.apply_multi(header, parts, triggers),
+            Txn::Multi(parts) => return self.apply_multi(header, parts, all_found, triggers),
         };
         let (err, stat) = match outcome {
             Ok(stat) => (0, stat),
             Err(err) => (err.code(), None),
         };
-        Applied { err, op: txn.op(), path: path.map(String::as_str), stat, sub: Vec::new() }
+        Applied { err, op: txn.op(), path: path.map(AsRef::as_ref), stat, sub: Vec::new() }
+    }
+
+    /// As [`Self::lookup`]. A znode that prep has found is used only if it still has that name.
+    #[inline]
+    fn locate(&self, path: &str, found: Option<NodeId>) -> Option<NodeId> {
+        debug_assert!(found.is_none() || found == self.lookup(path), "{path} has moved");
+        let has_name = |id: &NodeId| {
+            let node = self.slab.get(*id);
+            !node.is_vacant() && path.as_bytes().ends_with(node.name_bytes())
+        };
+        found.filter(has_name).or_else(|| self.lookup(path))
     }
 
     fn create(
         &mut self,
         header: &TxnHeader,
         new: &NewNode<'_>,
+        found: Option<NodeId>,
         triggers: OnTrigger<'_>,
     ) -> Outcome {
         let (parent_path, name) = split_path(new.path).ok_or(ErrorCode::BadArguments)?;
-        let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
+        let parent = self.locate(parent_path, found).ok_or(ErrorCode::NoNode)?;
         self.raise_cversion(parent, parent_path, new.parent_cversion, header.zxid);
-        let acl = self.acls.acquire(new.acl);
+        let acl = self.acls.acquire_encoded(new.acl);
         let stat = StatPersisted {
             czxid: header.zxid,
             mzxid: header.zxid,
@@ -274,7 +317,7 @@ impl DataTree {
     fn find_created(&mut self, new: &NewNode<'_>) {
         let id = self.lookup(new.path).expect("the index has just rejected this path as present");
         let aversion = self.slab.get(id).persisted().aversion;
-        self.set_acl_of(id, new.path, new.acl, aversion);
+        self.set_acl_of(id, new.path, &new.acl.list(), aversion);
     }
 
     /// A child was created: sets cversion (−1: one more than now) and pzxid, never back.
@@ -286,9 +329,15 @@ impl DataTree {
         }
     }
 
-    fn delete(&mut self, path: &str, zxid: i64, triggers: OnTrigger<'_>) -> Result<(), ErrorCode> {
+    fn delete(
+        &mut self,
+        path: &str,
+        found: Option<NodeId>,
+        zxid: i64,
+        triggers: OnTrigger<'_>,
+    ) -> Result<(), ErrorCode> {
         let (parent_path, _) = split_path(path).ok_or(ErrorCode::BadArguments)?;
-        let id = self.lookup(path);
+        let id = self.locate(path, found);
         let parent = id.and_then(|id| self.slab.get(id).parent());
         let parent = parent.or_else(|| self.lookup(parent_path)).ok_or(ErrorCode::NoNode)?;
         // Even when the child is gone already, which it may be in a fuzzy snapshot.
@@ -306,9 +355,11 @@ impl DataTree {
             parent_acl: Some(self.acl(self.slab.get(parent).acl_id())),
         });
         // There are children only when a fuzzy snapshot has some that were created after this.
-        let mut descendants: Vec<NodeId> = self.slab.subtree(id).skip(1).collect();
-        while let Some(id) = descendants.pop() {
-            self.delete_leaf(id, &self.slab.path_of(id));
+        if self.slab.get(id).num_children() > 0 {
+            let descendants: Vec<NodeId> = self.slab.subtree(id).skip(1).collect();
+            for id in descendants.into_iter().rev() {
+                self.delete_leaf(id, &self.slab.path_of(id));
+            }
         }
         self.delete_leaf(id, path);
         Ok(())
@@ -326,11 +377,12 @@ impl DataTree {
     fn set_data(
         &mut self,
         txn: &SetDataTxn,
+        found: Option<NodeId>,
         zxid: i64,
         time: i64,
         triggers: OnTrigger<'_>,
     ) -> Outcome {
-        let id = self.lookup(&txn.path).ok_or(ErrorCode::NoNode)?;
+        let id = self.locate(&txn.path, found).ok_or(ErrorCode::NoNode)?;
         let old = self.slab.get(id);
         let (old_len, version) = (old.data_len() as i64, txn.version);
         let stat = StatPersisted { mtime: time, mzxid: zxid, version, ..old.persisted() };
@@ -357,7 +409,7 @@ impl DataTree {
 
     fn set_acl(&mut self, txn: &SetAclTxn) -> Outcome {
         let id = self.lookup(&txn.path).ok_or(ErrorCode::NoNode)?;
-        self.set_acl_of(id, &txn.path, &txn.acl, txn.version);
+        self.set_acl_of(id, &txn.path, &txn.acl.list(), txn.version);
         Ok(Some(self.slab.get(id).stat()))
     }
 
@@ -367,7 +419,7 @@ impl DataTree {
         &mut self,
         session: i64,
         zxid: i64,
-        paths: Option<&[String]>,
+        paths: Option<&[Cow<'_, str>]>,
         triggers: OnTrigger<'_>,
     ) {
         self.sessions.remove(&session);
@@ -381,12 +433,12 @@ impl DataTree {
         }
     }
 
-    fn delete_all(&mut self, paths: &[String], zxid: i64, triggers: OnTrigger<'_>) {
+    fn delete_all(&mut self, paths: &[impl AsRef<str>], zxid: i64, triggers: OnTrigger<'_>) {
         for group in paths.chunks(PREFETCH_GROUP) {
-            self.prefetch(group.iter().map(String::as_bytes));
+            self.prefetch(group.iter().map(|path| path.as_ref().as_bytes()));
             for path in group {
                 // Gone already: fine, when replaying.
-                let _ = self.delete(path, zxid, triggers);
+                let _ = self.delete(path.as_ref(), None, zxid, triggers);
             }
         }
     }
@@ -398,7 +450,7 @@ impl DataTree {
         let data = Some(config.as_bytes().into());
         let txn = SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 };
         // It is there.
-        let _ = self.set_data(&txn, version, now, triggers);
+        let _ = self.set_data(&txn, None, version, now, triggers);
     }
 }
 

@@ -175,7 +175,7 @@ impl DataTree {
 }
 
 /// The znode whose versions an operation sets. A znode that exists is deleted before it is created.
-fn changed_path(operation: &Txn) -> Option<&str> {
+fn changed_path<'a>(operation: &'a Txn) -> Option<&'a str> {
     match operation {
         Txn::SetData(txn) => Some(&txn.path),
         Txn::SetAcl(txn) => Some(&txn.path),
@@ -204,7 +204,8 @@ mod tests {
     fn create(tree: &mut DataTree, zxid: i64, time: i64) {
         let acl = Vec::new().into();
         let path = format!("/n{zxid:x}");
-        let txn = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 };
+        let txn =
+            CreateTxn { path: path.into(), data: None, acl, ephemeral: false, parent_cversion: -1 };
         apply(tree, zxid, time, &Txn::Create(txn));
     }
 
@@ -336,8 +337,8 @@ mod tests {
         assert_eq!(descent(&[(1 << 32 | 1, "/n2")]), Descent::Possible, "it was not committed");
     }
 
-    fn set(path: &str, version: i32) -> Txn {
-        Txn::SetData(SetDataTxn { path: path.into(), data: None, version })
+    fn set(path: &str, version: i32) -> Txn<'static> {
+        Txn::SetData(SetDataTxn { path: path.to_owned().into(), data: None, version })
     }
 
     #[test]

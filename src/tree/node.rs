@@ -137,6 +137,7 @@ impl Blob {
     }
 
     /// Bytes that start with the packed stat.
+    #[inline]
     fn stat(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => bytes,
@@ -144,6 +145,7 @@ impl Blob {
         }
     }
 
+    #[inline]
     fn content(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => &bytes[packed::len(bytes)..],
@@ -242,6 +244,7 @@ impl Znode {
         Self::with_blob(Blob::Own(Box::default()))
     }
 
+    #[inline]
     pub(super) fn is_vacant(&self) -> bool {
         self.blob.stat().is_empty()
     }
@@ -266,6 +269,7 @@ impl Znode {
     }
 
     /// Null and empty data differ.
+    #[inline]
     pub fn data(&self) -> Option<&[u8]> {
         let (heading, rest) = self.blob.split();
         (heading & 1 == 1).then(|| &rest[heading >> 3..])
@@ -280,6 +284,7 @@ impl Znode {
     }
 
     /// Bytes of data; 0 for null.
+    #[inline]
     pub fn data_len(&self) -> usize {
         self.data().map_or(0, <[u8]>::len)
     }
@@ -301,6 +306,7 @@ impl Znode {
         }
     }
 
+    #[inline]
     pub fn kind(&self) -> EphemeralKind {
         match self.blob.split().0 >> 1 & 3 {
             0 => EphemeralKind::Void,
@@ -310,11 +316,13 @@ impl Znode {
         }
     }
 
+    #[inline]
     pub fn num_children(&self) -> usize {
         self.child_count as usize
     }
 
     /// For [`super::DataTree::acl`].
+    #[inline]
     pub fn acl_id(&self) -> AclId {
         packed::acl(self.blob.stat())
     }

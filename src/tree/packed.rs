@@ -22,27 +22,23 @@ pub(super) struct Packed([u8; HEADER + 8 * FIELDS]);
 impl Packed {
     #[inline]
     pub fn new(acl: AclId, stat: &StatPersisted) -> Self {
-        let fields: [i64; FIELDS] = [
-            stat.czxid,
-            stat.mzxid.wrapping_sub(stat.czxid),
-            stat.pzxid.wrapping_sub(stat.czxid),
-            stat.ctime,
-            stat.mtime.wrapping_sub(stat.ctime),
-            stat.ephemeral_owner,
-            i64::from(stat.version as u32),
-            i64::from(stat.cversion as u32),
-            i64::from(stat.aversion as u32),
-        ];
         let (mut bytes, mut end, mut widths) = ([0; HEADER + 8 * FIELDS], HEADER, 0);
-        for (i, &field) in fields.iter().enumerate() {
-            if field == 0 {
-                continue;
-            }
-            *bytes[end..].first_chunk_mut().expect("space for each field") = field.to_le_bytes();
+        // Without a loop, the compiler sees that each field fits.
+        let mut put = |i: u32, field: i64| {
+            bytes[end..end + 8].copy_from_slice(&field.to_le_bytes());
             let width = 8 - field.leading_zeros() / 8;
             widths |= u64::from(width) << (4 * i);
             end += width as usize;
-        }
+        };
+        put(0, stat.czxid);
+        put(1, stat.mzxid.wrapping_sub(stat.czxid));
+        put(2, stat.pzxid.wrapping_sub(stat.czxid));
+        put(3, stat.ctime);
+        put(4, stat.mtime.wrapping_sub(stat.ctime));
+        put(5, stat.ephemeral_owner);
+        put(6, i64::from(stat.version as u32));
+        put(7, i64::from(stat.cversion as u32));
+        put(8, i64::from(stat.aversion as u32));
         bytes[0] = end as u8;
         bytes[1..5].copy_from_slice(&acl.0.to_le_bytes());
         bytes[5..HEADER].copy_from_slice(&widths.to_le_bytes()[..5]);
@@ -55,10 +51,12 @@ impl Packed {
 }
 
 /// The length of the encoding that `bytes` starts with.
+#[inline]
 pub(super) fn len(bytes: &[u8]) -> usize {
     usize::from(bytes[0])
 }
 
+#[inline]
 pub(super) fn acl(bytes: &[u8]) -> AclId {
     AclId(u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]))
 }

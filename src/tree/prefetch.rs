@@ -17,8 +17,13 @@ impl DataTree {
     /// Prefetches the znodes of the first [`PREFETCH_GROUP`] paths. Has no visible effect.
     pub(crate) fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
         let ids = self.index.prefetch(paths.map(|path| hash_path(self.options.seed, path)));
-        black_box(ids.iter().flatten().fold(0, |sum, id| sum ^ self.node(*id).digest));
-        cache::prefetch(ids.iter().flatten().map(|id| self.node(*id).block()));
+        self.prefetch_nodes(ids.iter().flatten().copied());
+    }
+
+    /// Prefetches znodes whose ids are known.
+    pub(crate) fn prefetch_nodes(&self, ids: impl Iterator<Item = NodeId> + Clone) {
+        black_box(ids.clone().fold(0, |sum, id| sum ^ self.node(id).digest));
+        cache::prefetch(ids.map(|id| self.node(id).block()));
     }
 
     /// Visits the children of a znode, oldest first, and prefetches their names.

@@ -91,14 +91,14 @@ mod tests {
                 let data = || len.map(|len| vec![len as u8; len].into());
                 let path = format!("{parent}/new");
                 let create = CreateTxn {
-                    path: path.clone(),
+                    path: path.clone().into(),
                     data: data(),
                     acl: Acl::open_unsafe().into(),
                     ephemeral: false,
                     parent_cversion: -1,
                 };
                 let set = SetDataTxn { path: parent.into(), data: data(), version: 1 };
-                for txn in [Txn::Create(create), Txn::SetData(set), Txn::Delete(path)] {
+                for txn in [Txn::Create(create), Txn::SetData(set), Txn::Delete(path.into())] {
                     let zxid = tree.last_zxid() + 1;
                     let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 1, op: txn.op() };
                     assert_eq!(tree.apply(&header, &txn, &mut |_| {}).err, 0);

@@ -15,7 +15,7 @@ pub struct AuthInfo<'a> {
 }
 
 impl<'a> AuthInfo<'a> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self> {
         let count = reader.count()?;
         let rest = reader.rest();

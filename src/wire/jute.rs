@@ -8,8 +8,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::base::buffer_pool;
-
 /// Why bytes could not be decoded. The sender is at fault, never this server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DecodeError {
@@ -76,6 +74,7 @@ impl<'a> Reader<'a> {
         Ok(head)
     }
 
+    #[inline]
     pub fn bool(&mut self) -> Result<bool> {
         Ok(self.take(1)?[0] != 0)
     }
@@ -111,11 +110,13 @@ impl<'a> Reader<'a> {
     }
 
     /// A ustring, borrowed when it is valid UTF-8; bad bytes are replaced as Java does.
+    #[inline]
     pub fn opt_str(&mut self) -> Result<Option<Cow<'a, str>>> {
         Ok(self.buffer()?.map(text))
     }
 
     /// A ustring that must not matter as null: null reads as "" (no Java caller tells them apart).
+    #[inline]
     pub fn str(&mut self) -> Result<Cow<'a, str>> {
         Ok(self.opt_str()?.unwrap_or_default())
     }
@@ -131,6 +132,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     pub fn record<R: Record>(&mut self) -> Result<R> {
         R::read(self)
     }
@@ -250,6 +252,7 @@ pub trait Record: Sized {
     fn write(&self, out: &mut Vec<u8>);
 
     /// Reads a record off the front of `bytes`; what follows it is ignored, as Java does.
+    #[inline]
     fn from_bytes(bytes: &[u8]) -> Result<Self> {
         Self::read(&mut Reader::new(bytes))
     }
@@ -272,18 +275,22 @@ impl Record for bool {
 }
 
 impl Record for i32 {
+    #[inline]
     fn read(r: &mut Reader<'_>) -> Result<Self> {
         r.i32()
     }
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         out.put_i32(*self);
     }
 }
 
 impl Record for i64 {
+    #[inline]
     fn read(r: &mut Reader<'_>) -> Result<Self> {
         r.i64()
     }
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         out.put_i64(*self);
     }
@@ -291,7 +298,7 @@ impl Record for i64 {
 
 impl Record for String {
     fn read(r: &mut Reader<'_>) -> Result<Self> {
-        Ok(buffer_pool::string(&r.str()?))
+        Ok(r.str()?.into_owned())
     }
     fn write(&self, out: &mut Vec<u8>) {
         out.put_str(self);
@@ -314,7 +321,7 @@ impl Record for Option<String> {
 /// A nullable buffer.
 impl Record for Option<Box<[u8]>> {
     fn read(r: &mut Reader<'_>) -> Result<Self> {
-        Ok(r.buffer()?.map(buffer_pool::boxed))
+        Ok(r.buffer()?.map(Box::from))
     }
     fn write(&self, out: &mut Vec<u8>) {
         out.put_buffer(self.as_deref());
@@ -371,12 +378,14 @@ macro_rules! record {
 
         impl $crate::wire::jute::Record for $name {
             #[allow(unused_variables)]
+            #[inline]
             fn read(
                 r: &mut $crate::wire::jute::Reader<'_>,
             ) -> $crate::wire::jute::Result<Self> {
                 Ok(Self { $($field: <$ty as $crate::wire::jute::Record>::read(r)?,)* })
             }
             #[allow(unused_variables)]
+            #[inline]
             fn write(&self, out: &mut Vec<u8>) {
                 $($crate::wire::jute::Record::write(&self.$field, out);)*
             }

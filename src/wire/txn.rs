@@ -1,12 +1,18 @@
 //! Transactions: what the leader decides, the log keeps and every server applies.
 //! Java: `zookeeper.jute` package `txn`, `server.util.SerializeUtils`.
+//!
+//! A server keeps and passes on a transaction only as an [`EncodedTxn`]. Code that needs the fields
+//! decodes a [`TxnRecord`], which borrows them from those bytes.
 
-use std::sync::{Arc, LazyLock};
+use std::borrow::Cow;
+use std::sync::Arc;
 
+use super::encoded_acl::EncodedAcl;
 use super::jute::{DecodeError, Put, Reader, Record, Result, record};
 use super::op::code;
-use super::proto::Acl;
-use crate::base::buffer_pool;
+
+/// The encoded size of a [`TxnHeader`].
+pub(crate) const HEADER_BYTES: usize = 32;
 
 record! {
     TxnHeader {
@@ -25,68 +31,80 @@ record! {
 }
 impl Copy for TxnDigest {}
 record! { CreateSessionTxn { timeout: i32 } }
-record! {
-    CloseSessionTxn {
-        /// The ephemerals to delete; null: whatever the session owns.
-        paths: Option<Vec<String>>,
-    }
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CloseSessionTxn<'a> {
+    /// The ephemerals to delete; null: whatever the session owns.
+    pub paths: Option<Vec<Cow<'a, str>>>,
 }
-record! {
-    /// create, create2 (ephemeral or not) – Java's `CreateTxn`.
-    CreateTxn {
-        path: String,
-        data: Option<Box<[u8]>>,
-        acl: Arc<[Acl]>,
-        ephemeral: bool,
-        /// The parent's internal cversion after this create; −1: current + 1.
-        parent_cversion: i32,
-    }
+
+/// create, create2 (ephemeral or not) – Java's `CreateTxn`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CreateTxn<'a> {
+    pub path: Cow<'a, str>,
+    pub data: Option<Cow<'a, [u8]>>,
+    pub acl: EncodedAcl<'a>,
+    pub ephemeral: bool,
+    /// The parent's internal cversion after this create; −1: current + 1.
+    pub parent_cversion: i32,
 }
-record! {
-    CreateContainerTxn {
-        path: String,
-        data: Option<Box<[u8]>>,
-        acl: Arc<[Acl]>,
-        parent_cversion: i32,
-    }
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CreateContainerTxn<'a> {
+    pub path: Cow<'a, str>,
+    pub data: Option<Cow<'a, [u8]>>,
+    pub acl: EncodedAcl<'a>,
+    pub parent_cversion: i32,
 }
-record! {
-    CreateTtlTxn {
-        path: String,
-        data: Option<Box<[u8]>>,
-        acl: Arc<[Acl]>,
-        parent_cversion: i32,
-        /// Milliseconds.
-        ttl: i64,
-    }
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CreateTtlTxn<'a> {
+    pub path: Cow<'a, str>,
+    pub data: Option<Cow<'a, [u8]>>,
+    pub acl: EncodedAcl<'a>,
+    pub parent_cversion: i32,
+    /// Milliseconds.
+    pub ttl: i64,
 }
-record! { SetDataTxn { path: String, data: Option<Box<[u8]>>, version: i32 } }
-record! { SetAclTxn { path: String, acl: Arc<[Acl]>, version: i32 } }
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SetDataTxn<'a> {
+    pub path: Cow<'a, str>,
+    pub data: Option<Cow<'a, [u8]>>,
+    pub version: i32,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SetAclTxn<'a> {
+    pub path: Cow<'a, str>,
+    pub acl: EncodedAcl<'a>,
+    pub version: i32,
+}
 
 /// The body of a transaction. Sub-transactions of a multi are the same, without header.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Txn {
+pub enum Txn<'a> {
     CreateSession(CreateSessionTxn),
     /// `None` in logs written without `closeSessionTxn.enabled`.
-    CloseSession(Option<CloseSessionTxn>),
-    Create(CreateTxn),
+    CloseSession(Option<CloseSessionTxn<'a>>),
+    Create(CreateTxn<'a>),
     /// Same body and effect as `Create`; the reply differs.
-    Create2(CreateTxn),
-    CreateContainer(CreateContainerTxn),
-    CreateTtl(CreateTtlTxn),
-    Delete(String),
-    DeleteContainer(String),
-    SetData(SetDataTxn),
-    Reconfig(SetDataTxn),
-    SetAcl(SetAclTxn),
+    Create2(CreateTxn<'a>),
+    CreateContainer(CreateContainerTxn<'a>),
+    CreateTtl(CreateTtlTxn<'a>),
+    Delete(Cow<'a, str>),
+    DeleteContainer(Cow<'a, str>),
+    SetData(SetDataTxn<'a>),
+    Reconfig(SetDataTxn<'a>),
+    SetAcl(SetAclTxn<'a>),
     /// Path and version that a multi's check passed with.
-    Check(String, i32),
+    Check(Cow<'a, str>, i32),
     /// A request that failed; it uses up a zxid all the same.
     Error(i32),
-    Multi(Vec<Txn>),
+    Multi(Vec<Txn<'a>>),
 }
 
-impl Txn {
+impl<'a> Txn<'a> {
     /// Op code under which the body is stored.
     pub fn op(&self) -> i32 {
         match self {
@@ -107,32 +125,40 @@ impl Txn {
         }
     }
 
-    /// Drops the transaction, and keeps the buffers of the frequent kinds for later ones.
-    pub(crate) fn recycle(self) {
-        match self {
-            Self::Create(CreateTxn { path, data, .. })
-            | Self::Create2(CreateTxn { path, data, .. })
-            | Self::SetData(SetDataTxn { path, data, .. }) => {
-                buffer_pool::recycle_string(path);
-                data.into_iter().for_each(buffer_pool::recycle_boxed);
-            }
-            Self::Delete(path) => buffer_pool::recycle_string(path),
-            Self::Multi(parts) => parts.into_iter().for_each(Self::recycle),
-            _ => {}
-        }
-    }
-
     pub fn write_body(&self, out: &mut Vec<u8>) {
         match self {
             Self::CreateSession(t) => t.write(out),
             Self::CloseSession(None) => {}
-            Self::CloseSession(Some(t)) => t.write(out),
-            Self::Create(t) | Self::Create2(t) => t.write(out),
-            Self::CreateContainer(t) => t.write(out),
-            Self::CreateTtl(t) => t.write(out),
+            Self::CloseSession(Some(CloseSessionTxn { paths: None })) => out.put_i32(-1),
+            Self::CloseSession(Some(CloseSessionTxn { paths: Some(paths) })) => {
+                out.put_count(paths.len());
+                paths.iter().for_each(|path| out.put_str(path));
+            }
+            Self::Create(t) | Self::Create2(t) => {
+                write_znode(&t.path, t.data.as_deref(), &t.acl, out);
+                out.put_bool(t.ephemeral);
+                out.put_i32(t.parent_cversion);
+            }
+            Self::CreateContainer(t) => {
+                write_znode(&t.path, t.data.as_deref(), &t.acl, out);
+                out.put_i32(t.parent_cversion);
+            }
+            Self::CreateTtl(t) => {
+                write_znode(&t.path, t.data.as_deref(), &t.acl, out);
+                out.put_i32(t.parent_cversion);
+                out.put_i64(t.ttl);
+            }
             Self::Delete(path) | Self::DeleteContainer(path) => out.put_str(path),
-            Self::SetData(t) | Self::Reconfig(t) => t.write(out),
-            Self::SetAcl(t) => t.write(out),
+            Self::SetData(t) | Self::Reconfig(t) => {
+                out.put_str(&t.path);
+                out.put_buffer(t.data.as_deref());
+                out.put_i32(t.version);
+            }
+            Self::SetAcl(t) => {
+                out.put_str(&t.path);
+                out.extend_from_slice(t.acl.bytes());
+                out.put_i32(t.version);
+            }
             Self::Check(path, version) => {
                 out.put_str(path);
                 out.put_i32(*version);
@@ -153,26 +179,51 @@ impl Txn {
     }
 
     /// Reads the body stored under `op`.
-    pub fn read_body(op: i32, r: &mut Reader<'_>) -> Result<Self> {
+    pub fn read_body(op: i32, r: &mut Reader<'a>) -> Result<Self> {
         Ok(match op {
             code::CREATE_SESSION => Self::CreateSession(r.record()?),
             code::CLOSE_SESSION if is_bare(r.rest()) => Self::CloseSession(None),
-            code::CLOSE_SESSION => Self::CloseSession(Some(r.record()?)),
+            code::CLOSE_SESSION => {
+                let paths = r.count()?.map(|count| (0..count).map(|_| r.str()).collect());
+                Self::CloseSession(Some(CloseSessionTxn { paths: paths.transpose()? }))
+            }
             code::CREATE => Self::Create(read_create(r)?),
             code::CREATE2 => Self::Create2(read_create(r)?),
-            code::CREATE_CONTAINER => Self::CreateContainer(r.record()?),
-            code::CREATE_TTL => Self::CreateTtl(r.record()?),
-            code::DELETE => Self::Delete(r.record()?),
-            code::DELETE_CONTAINER => Self::DeleteContainer(r.record()?),
-            code::SET_DATA => Self::SetData(r.record()?),
-            code::RECONFIG => Self::Reconfig(r.record()?),
-            code::SET_ACL => Self::SetAcl(r.record()?),
-            code::CHECK => Self::Check(r.record()?, r.record()?),
-            code::ERROR => Self::Error(r.record()?),
+            code::CREATE_CONTAINER => Self::CreateContainer(CreateContainerTxn {
+                path: r.str()?,
+                data: read_data(r)?,
+                acl: EncodedAcl::read(r)?,
+                parent_cversion: r.i32()?,
+            }),
+            code::CREATE_TTL => Self::CreateTtl(CreateTtlTxn {
+                path: r.str()?,
+                data: read_data(r)?,
+                acl: EncodedAcl::read(r)?,
+                parent_cversion: r.i32()?,
+                ttl: r.i64()?,
+            }),
+            code::DELETE => Self::Delete(r.str()?),
+            code::DELETE_CONTAINER => Self::DeleteContainer(r.str()?),
+            code::SET_DATA => Self::SetData(read_set_data(r)?),
+            code::RECONFIG => Self::Reconfig(read_set_data(r)?),
+            code::SET_ACL => Self::SetAcl(SetAclTxn {
+                path: r.str()?,
+                acl: EncodedAcl::read(r)?,
+                version: r.i32()?,
+            }),
+            code::CHECK => Self::Check(r.str()?, r.i32()?),
+            code::ERROR => Self::Error(r.i32()?),
             code::MULTI => Self::Multi(read_multi(r)?),
             _ => return Err(DecodeError::BadValue { what: "transaction type", value: op as i64 }),
         })
     }
+}
+
+/// Writes the fields that every kind of create begins with.
+fn write_znode(path: &str, data: Option<&[u8]>, acl: &EncodedAcl<'_>, out: &mut Vec<u8>) {
+    out.put_str(path);
+    out.put_buffer(data);
+    out.extend_from_slice(acl.bytes());
 }
 
 /// Whether a closeSession has no paths: nothing follows, or a digest of version 2 does. Two paths
@@ -182,30 +233,31 @@ fn is_bare(rest: &[u8]) -> bool {
 }
 
 /// Logs from before 3.4 lack `parentCVersion` (Java's `CreateTxnV0`).
-fn read_create(r: &mut Reader<'_>) -> Result<CreateTxn> {
+#[inline]
+fn read_create<'a>(r: &mut Reader<'a>) -> Result<CreateTxn<'a>> {
     Ok(CreateTxn {
-        path: r.record()?,
-        data: r.record()?,
-        acl: read_acl(r)?,
+        path: r.str()?,
+        data: read_data(r)?,
+        acl: EncodedAcl::read(r)?,
         ephemeral: r.bool()?,
         parent_cversion: if r.is_empty() { -1 } else { r.i32()? },
     })
 }
 
-/// Most znodes have the open ACL, so transactions share one copy of it.
-fn read_acl(r: &mut Reader<'_>) -> Result<Arc<[Acl]>> {
-    static OPEN: LazyLock<(Vec<u8>, Arc<[Acl]>)> =
-        LazyLock::new(|| (Acl::open_unsafe().to_bytes(), Acl::open_unsafe().into()));
-    let (encoded, open) = &*OPEN;
-    match r.rest().starts_with(encoded) {
-        true => r.take(encoded.len()).map(|_| Arc::clone(open)),
-        false => r.record(),
-    }
+#[inline]
+fn read_set_data<'a>(r: &mut Reader<'a>) -> Result<SetDataTxn<'a>> {
+    Ok(SetDataTxn { path: r.str()?, data: read_data(r)?, version: r.i32()? })
 }
 
-fn read_multi(r: &mut Reader<'_>) -> Result<Vec<Txn>> {
+#[inline]
+fn read_data<'a>(r: &mut Reader<'a>) -> Result<Option<Cow<'a, [u8]>>> {
+    Ok(r.buffer()?.map(Cow::Borrowed))
+}
+
+fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>> {
     let n = r.count()?.unwrap_or(0);
-    let mut txns = Vec::new();
+    // The count is not verified yet, so it reserves only a little memory.
+    let mut txns = Vec::with_capacity(n.min(16));
     for _ in 0..n {
         let op = r.i32()?;
         if op == code::MULTI {
@@ -225,27 +277,72 @@ pub fn time_of(txn: &[u8]) -> Option<i64> {
 
 /// A whole transaction: header, body and, if the leader computed one, digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TxnRecord {
+pub struct TxnRecord<'a> {
     pub header: TxnHeader,
-    pub txn: Txn,
+    pub txn: Txn<'a>,
     pub digest: Option<TxnDigest>,
 }
 
-impl Record for TxnRecord {
-    /// Reads one record that fills its input: what follows the body is the digest.
-    fn read(r: &mut Reader<'_>) -> Result<Self> {
+impl<'a> TxnRecord<'a> {
+    /// Decodes one record that fills `bytes`: what follows the body is the digest.
+    #[inline]
+    pub fn from_bytes(bytes: &'a [u8]) -> Result<Self> {
+        let r = &mut Reader::new(bytes);
         let header: TxnHeader = r.record()?;
         let txn = Txn::read_body(header.op, r)?;
         let digest = if r.is_empty() { None } else { Some(r.record()?) };
         Ok(Self { header, txn, digest })
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
-        self.header.write(out);
-        self.txn.write_body(out);
-        if let Some(digest) = &self.digest {
-            digest.write(out);
-        }
+    #[cfg(feature = "internals")]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = self.header.to_bytes();
+        self.txn.write_body(&mut out);
+        self.digest.iter().for_each(|digest| digest.write(&mut out));
+        out
+    }
+}
+
+/// A transaction as the log and the proposals have it. Invariant: the bytes decode.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EncodedTxn(Arc<[u8]>);
+
+const DECODES: &str = "an `EncodedTxn` is valid";
+
+impl EncodedTxn {
+    /// Verifies a transaction that a peer has sent.
+    pub fn parse(bytes: Arc<[u8]>) -> Result<Self> {
+        TxnRecord::from_bytes(&bytes)?;
+        Ok(Self(bytes))
+    }
+
+    /// Takes a transaction that this server has encoded, which needs no verification.
+    pub(crate) fn from_written(bytes: Arc<[u8]>) -> Self {
+        Self(bytes)
+    }
+
+    pub fn bytes(&self) -> &Arc<[u8]> {
+        &self.0
+    }
+
+    pub(crate) fn into_bytes(self) -> Arc<[u8]> {
+        self.0
+    }
+
+    #[inline]
+    pub fn record(&self) -> TxnRecord<'_> {
+        TxnRecord::from_bytes(&self.0).expect(DECODES)
+    }
+
+    /// Inlined, so that a caller loads only the fields that it uses.
+    #[inline(always)]
+    pub fn header(&self) -> TxnHeader {
+        TxnHeader::from_bytes(&self.0[..HEADER_BYTES]).expect(DECODES)
+    }
+
+    /// The encoded body, and the digest after it.
+    pub(crate) fn body(&self) -> &[u8] {
+        &self.0[HEADER_BYTES..]
     }
 }
 
@@ -269,7 +366,7 @@ mod tests {
             digest: Some(TxnDigest { version: 2, digest: -9 }),
         };
         let bytes = record.to_bytes();
-        assert_eq!(TxnRecord::read(&mut Reader::new(&bytes)), Ok(record));
+        assert_eq!(TxnRecord::from_bytes(&bytes), Ok(record));
         assert_eq!((time_of(&bytes), time_of(&bytes[..27])), (Some(8), None));
     }
 
@@ -282,7 +379,7 @@ mod tests {
             for digest in [None, Some(TxnDigest { version: 2, digest: 1 << 34 })] {
                 let txn = Txn::CloseSession(txn.clone());
                 let record = TxnRecord { header: header.clone(), txn, digest };
-                assert_eq!(TxnRecord::read(&mut Reader::new(&record.to_bytes())), Ok(record));
+                assert_eq!(TxnRecord::from_bytes(&record.to_bytes()), Ok(record));
             }
         }
     }

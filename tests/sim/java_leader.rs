@@ -6,7 +6,7 @@ use ironkeeper::internals::storage::mem_disk::Unsynced;
 use ironkeeper::internals::wire::election::Notification;
 use ironkeeper::internals::wire::quorum::packet;
 use ironkeeper::internals::wire::txn::SetDataTxn;
-use ironkeeper::internals::wire::{QuorumPacket, Record, Txn, TxnHeader, TxnRecord, counter_of};
+use ironkeeper::internals::wire::{QuorumPacket, Txn, TxnHeader, TxnRecord, counter_of};
 
 use super::canary::Corruption;
 use super::divergence::{Cause, isolate_and_reset_links};

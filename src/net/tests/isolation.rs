@@ -16,7 +16,7 @@ fn create_child(server: &Server, i: usize) {
     let mut state = server.db.write();
     let (tree, watches) = state.split();
     let header = TxnHeader { zxid: i as i64 + 1, ..TxnHeader::default() };
-    let txn = CreateTxn { path: child(i), parent_cversion: -1, ..CreateTxn::default() };
+    let txn = CreateTxn { path: child(i).into(), parent_cversion: -1, ..CreateTxn::default() };
     tree.apply(&header, &Txn::Create(txn), &mut |trigger| {
         watches.fire(trigger, |watcher, kind, path, acl| {
             let (conn, mut frame) = (ConnId(watcher.0), Vec::new());

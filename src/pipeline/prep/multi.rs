@@ -9,7 +9,7 @@ impl Step<'_> {
     /// The stored form of a failed multi keeps the ops before the failure as they were, then the
     /// error, then "not tried" for the rest; whoever applies it must know. Its changes are
     /// the caller's to undo.
-    pub(super) fn multi(&mut self, body: &mut Reader<'_>) -> Decision {
+    pub(super) fn multi<'b>(&mut self, body: &mut Reader<'b>) -> Decision<'b> {
         // Unlike a lone op, it has its zxid before it is decoded.
         let ops = read_ops(body).map_err(|why| {
             self.request.log_undecodable(&why);
@@ -17,7 +17,7 @@ impl Step<'_> {
         })?;
         let mut txns = Vec::with_capacity(ops.len());
         let mut failure = None;
-        for op in &ops {
+        for op in ops {
             if failure.is_some() {
                 txns.push(Txn::Error(ErrorCode::RuntimeInconsistency.code()));
                 continue;

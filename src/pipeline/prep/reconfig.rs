@@ -35,7 +35,7 @@ pub trait Ensemble {
 const AROUND_CONFIG: usize = AROUND_TXN + 4 + CONFIG_NODE.len() + 4 + 4 + 8;
 
 impl Step<'_> {
-    pub(super) fn reconfig(&mut self, body: &mut Reader<'_>) -> Result<Txn, Failure> {
+    pub(super) fn reconfig(&mut self, body: &mut Reader<'_>) -> Result<Txn<'static>, Failure> {
         let request: ReconfigRequest = body.record()?;
         if !self.options.reconfig {
             log::error!("Reconfig operation requested but reconfig feature is disabled.");
@@ -88,7 +88,7 @@ impl Step<'_> {
         node.stat.mzxid = self.zxid;
         self.changes.put_data(self.tree, self.zxid, CONFIG_NODE, node, Some(&text));
         self.new_config = Some(Box::new(config));
-        let data = Some(text.into_boxed_slice());
+        let data = Some(text.into());
         Ok(Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 }))
     }
 

@@ -14,7 +14,7 @@ use crate::tree::{OwnerRules, TreeOptions};
 use crate::wire::election::MAX_CONFIG_TEXT;
 use crate::wire::proto::*;
 use crate::wire::txn::{CloseSessionTxn, CreateSessionTxn, SetDataTxn};
-use crate::wire::{Acl, TxnRecord, perms};
+use crate::wire::{Acl, perms};
 
 const ME: i64 = 0x0100_0000_0000_0001;
 const OTHER: i64 = 0x0100_0000_0000_0002;
@@ -30,6 +30,12 @@ struct World {
     owner: Owner,
     upgrade_error: Option<ErrorCode>,
     metrics: ServerMetrics,
+}
+
+impl Prepared {
+    fn body(&self) -> Txn<'_> {
+        self.txn.record().txn
+    }
 }
 
 impl World {
@@ -111,10 +117,10 @@ impl World {
 
     /// Applies a transaction; its digest and bytes must be right, and what prep let through works.
     fn apply(&mut self, prepared: &Prepared) {
-        let Prepared { header, txn, digest, .. } = prepared.clone();
-        let record = TxnRecord { header, txn, digest };
-        assert_eq!(TxnRecord::read(&mut Reader::new(&prepared.bytes)).as_ref(), Ok(&record));
-        let applied = self.tree.apply(&record.header, &record.txn, &mut |_| {});
+        let record = prepared.txn.record();
+        assert_eq!(record.to_bytes(), **prepared.txn.bytes());
+        let mut found = Vec::from_iter(self.prep.found(record.header.zxid)).into_iter();
+        let applied = self.tree.apply_prepared(&record, &mut found, &mut |_| {});
         assert_eq!(applied.err, prepared.err, "{record:?}");
         if let Some(digest) = &record.digest {
             assert_eq!(self.tree.digest(), digest.digest, "{record:?}");
@@ -264,8 +270,8 @@ fn create_checks_in_java_s_order() {
     }
     // A sequential node may have no name of its own.
     let prepared = plain.must(ME, by("/open/", 2, open()));
-    let Txn::Create(txn) = prepared.txn else { panic!("{:?}", prepared.txn) };
-    assert_eq!((txn.path.as_str(), txn.parent_cversion), ("/open/0000000001", 2));
+    let Txn::Create(txn) = prepared.body() else { panic!("{:?}", prepared.body()) };
+    assert_eq!((&*txn.path, txn.parent_cversion), ("/open/0000000001", 2));
 }
 
 #[test]
@@ -358,7 +364,7 @@ fn the_other_ops_check_in_java_s_order() {
         assert_eq!(w.err(session, request.clone()), want, "{what}");
         if request.0 != code::RECONFIG && request.0 != code::SET_ACL {
             let prepared = w.prepare(session, multi(vec![request]));
-            assert_eq!(prepared.txn, Txn::Multi(vec![Txn::Error(want)]), "{what}, in a multi");
+            assert_eq!(prepared.body(), Txn::Multi(vec![Txn::Error(want)]), "{what}, in a multi");
         }
     }
     assert!(!w.prep.has_outstanding_changes(), "failed requests change nothing");
@@ -379,20 +385,23 @@ fn a_moved_session_takes_precedence_over_other_results() {
 fn a_failed_request_uses_up_a_zxid_and_has_no_digest() {
     let mut w = World::new();
     let prepared = w.run(ME, delete("/none", -1));
-    assert_eq!((prepared.header.zxid, prepared.header.op), (1, code::ERROR));
-    assert_eq!((prepared.txn, prepared.digest), (Txn::Error(-101), None));
+    assert_eq!(
+        (prepared.txn.record().header.zxid, prepared.txn.record().header.op),
+        (1, code::ERROR)
+    );
+    assert_eq!((prepared.body(), prepared.txn.record().digest), (Txn::Error(-101), None));
     for op in [code::CREATE, code::SET_DATA, code::SET_ACL, code::RECONFIG] {
         let outcome = w.ask(ME, (op, vec![0, 0]));
         let Outcome::NoTxn(Err(ErrorCode::MarshallingError)) = outcome else { panic!("{op}") };
     }
-    assert_eq!(w.run(ME, (code::MULTI, vec![1])).txn, Txn::Error(-5));
+    assert_eq!(w.run(ME, (code::MULTI, vec![1])).body(), Txn::Error(-5));
     w.owner = Owner::Learner { link: 1, observer: -1 };
-    assert_eq!(w.run(OTHER, (code::CREATE, vec![0, 0])).txn, Txn::Error(-5), "a learner waits");
+    assert_eq!(w.run(OTHER, (code::CREATE, vec![0, 0])).body(), Txn::Error(-5), "a learner waits");
     w.owner = Owner::ThisServer;
     assert_eq!(w.prep.last_zxid(), 3);
     let prepared = w.run(ME, multi(vec![delete("/none", -1)]));
-    assert_eq!(prepared.header.op, code::MULTI);
-    assert!(prepared.digest.is_some(), "a failed multi has one");
+    assert_eq!(prepared.txn.record().header.op, code::MULTI);
+    assert!(prepared.txn.record().digest.is_some(), "a failed multi has one");
 }
 
 #[test]
@@ -472,17 +481,17 @@ fn a_failed_multi_rolls_back_and_keeps_its_stored_form() {
         multi(vec![set_data("/a", 1), create("/a/b", 1), delete("/none", -1), create("/c", 0)]),
     );
     assert_eq!(failed.err, -101);
-    assert_eq!(failed.digest.as_ref().unwrap().digest, before);
-    let Txn::Multi(parts) = &failed.txn else { panic!("{:?}", failed.txn) };
+    assert_eq!(failed.txn.record().digest.as_ref().unwrap().digest, before);
+    let Txn::Multi(parts) = &failed.body() else { panic!("{:?}", failed.body()) };
     let stored: Vec<i32> = parts.iter().map(Txn::op).collect();
     assert_eq!(stored, [code::SET_DATA, code::CREATE, code::ERROR, code::ERROR]);
     assert_eq!(parts[2..], [Txn::Error(-101), Txn::Error(-2)]);
     // The pending change before it is still there, those of the multi are not.
     let next = w.prepare(ME, set_data("/a", 1));
     let data = Some(b"new".as_slice().into());
-    assert_eq!(next.txn, Txn::SetData(SetDataTxn { path: "/a".into(), data, version: 2 }));
+    assert_eq!(next.body(), Txn::SetData(SetDataTxn { path: "/a".into(), data, version: 2 }));
     let closed = w.prepare(ME, close());
-    assert_eq!(closed.txn, Txn::CloseSession(Some(CloseSessionTxn { paths: Some(vec![]) })));
+    assert_eq!(closed.body(), Txn::CloseSession(Some(CloseSessionTxn { paths: Some(vec![]) })));
     for prepared in [&pending, &failed, &next, &closed] {
         w.apply(prepared);
     }
@@ -493,8 +502,8 @@ fn a_failed_multi_rolls_back_and_keeps_its_stored_form() {
 fn a_failed_multi_gives_sequence_numbers_back_zookeeper_1624() {
     let mut w = World::new();
     w.must(ME, create("/q", 0));
-    let name = |prepared: &Prepared| match &prepared.txn {
-        Txn::Create(txn) => txn.path.clone(),
+    let name = |prepared: &Prepared| match &prepared.body() {
+        Txn::Create(txn) => txn.path.to_string(),
         other => panic!("{other:?}"),
     };
     let first = w.prepare(ME, create("/q/n-", 2));
@@ -519,7 +528,7 @@ fn ops_of_a_multi_see_each_other() {
         create("/a", 0),
     ];
     w.must(ME, multi(ops));
-    assert_eq!(w.must(ME, multi(vec![])).txn, Txn::Multi(vec![]));
+    assert_eq!(w.must(ME, multi(vec![])).body(), Txn::Multi(vec![]));
     assert_eq!(children(&w, "/"), ["zookeeper", "a"]);
 }
 
@@ -538,11 +547,11 @@ fn a_multi_of_other_ops_cannot_be_decoded() {
     for other in others {
         let op = other.0;
         let prepared = w.run(ME, multi(vec![create("/x", 0), other]));
-        assert_eq!(prepared.txn, Txn::Error(-5), "op {op}");
+        assert_eq!(prepared.body(), Txn::Error(-5), "op {op}");
     }
     // A createTTL with senseless flags is decoded, and then refused.
     let prepared = w.run(ME, multi(vec![create_ttl("/x", 7, 1)]));
-    assert_eq!(prepared.txn, Txn::Multi(vec![Txn::Error(-8)]));
+    assert_eq!(prepared.body(), Txn::Multi(vec![Txn::Error(-8)]));
 }
 
 #[test]
@@ -561,8 +570,8 @@ fn closing_a_session_takes_pending_ephemerals_along() {
         w.prepare(ME, close()),
         w.prepare(ME, create("/dir/late", 1)),
     ];
-    let paths = vec!["/dir/applied".to_string(), "/dir/pending".to_string()];
-    assert_eq!(steps[5].txn, Txn::CloseSession(Some(CloseSessionTxn { paths: Some(paths) })));
+    let paths = vec!["/dir/applied".into(), "/dir/pending".into()];
+    assert_eq!(steps[5].body(), Txn::CloseSession(Some(CloseSessionTxn { paths: Some(paths) })));
     assert_eq!(steps[6].err, -112, "a closing session takes nothing more");
     steps.iter().for_each(|prepared| w.apply(prepared));
     assert_eq!(children(&w, "/dir"), ["other", "gone"]);
@@ -572,7 +581,7 @@ fn closing_a_session_takes_pending_ephemerals_along() {
     steps.iter().for_each(|prepared| w.apply(prepared));
     w.prep.options.close_session_txn = false;
     let bare = w.must(STRANGER, close());
-    assert_eq!(bare.txn, Txn::CloseSession(None));
+    assert_eq!(bare.body(), Txn::CloseSession(None));
 }
 
 /// A transaction that no follower takes is the end of an ensemble: it comes again with every DIFF.
@@ -587,9 +596,13 @@ fn zookeeper_4306_closing_a_session_of_many_ephemerals_names_none_of_them() {
         });
         let pending = w.prepare(session, create(&format!("/later-{ephemerals}"), 0));
         let closed = w.prepare(session, close());
-        let Txn::CloseSession(Some(txn)) = &closed.txn else { panic!("{:?}", closed.txn) };
+        let Txn::CloseSession(Some(txn)) = &closed.body() else { panic!("{:?}", closed.body()) };
         assert_eq!(txn.paths.as_ref().map(Vec::len), listed.then_some(ephemerals));
-        assert!(closed.bytes.len() <= w.prep.options.max_txn, "{} bytes", closed.bytes.len());
+        assert!(
+            closed.txn.bytes().len() <= w.prep.options.max_txn,
+            "{} bytes",
+            closed.txn.bytes().len()
+        );
         [pending, closed].iter().for_each(|prepared| w.apply(prepared));
     }
     assert_eq!(children(&w, "/"), ["zookeeper", "later-15", "later-16"]);
@@ -614,11 +627,11 @@ fn zookeeper_4306_a_multi_that_would_be_too_large_a_transaction_fails() {
     let failing = [creates(26), vec![check("/before", 7)]].concat();
     let refused = [w.prepare(ME, multi(creates(27))), w.prepare(ME, multi(failing))];
     for refused in &refused {
-        assert_eq!((refused.err, &refused.txn), (-5, &Txn::Error(-5)));
+        assert_eq!((refused.err, &refused.body()), (-5, &Txn::Error(-5)));
     }
     let fits = w.prepare(ME, multi(creates(26)));
     assert_eq!(fits.err, 0, "what was refused has left something");
-    assert_eq!(fits.bytes.len(), w.prep.options.max_txn);
+    assert_eq!(fits.txn.bytes().len(), w.prep.options.max_txn);
     [&pending, &refused[0], &refused[1], &fits].into_iter().for_each(|p| w.apply(p));
     assert!(!w.prep.has_outstanding_changes());
 }
@@ -636,7 +649,7 @@ fn zookeeper_4306_an_acl_that_would_be_too_large_is_refused() {
     let (op, mut body) = create_by(code::CREATE, "/x", 0, vec![mended]);
     body.iter_mut().filter(|byte| **byte == b'?').for_each(|byte| *byte = 0xff);
     let refused = w.prepare(ME, (op, body));
-    assert_eq!((refused.err, &refused.txn), (-5, &Txn::Error(-5)));
+    assert_eq!((refused.err, &refused.body()), (-5, &Txn::Error(-5)));
     w.apply(&refused);
     auth.truncate(8);
     w.must(ME, create_by(code::CREATE, "/x", 0, auth));
@@ -848,7 +861,7 @@ fn reconfig_writes_the_new_membership() {
     assert_eq!(prepared.reconfig.as_ref().unwrap().to_string(), want);
     let data = Some(want.as_bytes().into());
     let path = "/zookeeper/config".into();
-    assert_eq!(prepared.txn, Txn::Reconfig(SetDataTxn { path, data, version: -1 }));
+    assert_eq!(prepared.body(), Txn::Reconfig(SetDataTxn { path, data, version: -1 }));
     w.apply(&prepared);
     let members = "server.5=h5:1:2;3,server.6=h6:1:2;3\nserver.7=h7:1:2;3";
     let request = reconfig(None, None, Some(members));
@@ -924,8 +937,8 @@ fn whatever_is_decided_can_be_applied_and_gives_the_digest_that_was_said() {
             while waiting.len() as u64 > random.below(12) {
                 let prepared = waiting.pop_front().unwrap();
                 w.apply(&prepared);
-                if matches!(prepared.txn, Txn::CloseSession(_)) {
-                    w.sessions.remove_session(prepared.header.client_id);
+                if matches!(prepared.body(), Txn::CloseSession(_)) {
+                    w.sessions.remove_session(prepared.txn.record().header.client_id);
                 }
             }
         }
@@ -955,8 +968,11 @@ fn outstanding_closes_give_the_same_transactions_as_applied_ones() {
             };
             let prepared = w.prepare(session, request.clone());
             let expected = reference.run(session, request);
-            assert_eq!((&prepared.txn, prepared.digest), (&expected.txn, expected.digest));
-            if let Txn::CloseSession(Some(txn)) = &prepared.txn {
+            assert_eq!(
+                (&prepared.body(), prepared.txn.record().digest),
+                (&expected.body(), expected.txn.record().digest)
+            );
+            if let Txn::CloseSession(Some(txn)) = &prepared.body() {
                 unlisted += usize::from(txn.paths.is_none());
                 // The id can then be created again while this close is outstanding.
                 w.sessions.remove_session(session);

@@ -313,7 +313,12 @@ fn with_long_names(count: usize, limit_mb: usize) -> Db {
     let db = db();
     for n in 0..count {
         let path = format!("/open/{n}{}", "x".repeat(100 << 10));
-        let txn = CreateTxn { path, ephemeral: true, parent_cversion: -1, ..Default::default() };
+        let txn = CreateTxn {
+            path: path.into(),
+            ephemeral: true,
+            parent_cversion: -1,
+            ..Default::default()
+        };
         let header = TxnHeader { client_id: 5, ..Default::default() };
         assert_eq!(db.write().tree.apply(&header, &Txn::Create(txn), &mut |_| {}).err, 0);
     }

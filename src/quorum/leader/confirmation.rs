@@ -48,6 +48,11 @@ impl Confirmations {
         self.replies.retain(|reply| reply.link != link);
     }
 
+    /// The first commit that a reply waits for; `i64::MAX` if none waits.
+    pub fn next_awaited(&self) -> i64 {
+        self.replies.front().map_or(i64::MAX, |reply| reply.zxid)
+    }
+
     /// The PING of the round in flight.
     pub fn ping(&self) -> Option<QuorumPacket> {
         (self.confirmed < self.sent).then(|| QuorumPacket::bare(packet::PING, -self.sent))

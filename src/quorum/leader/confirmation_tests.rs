@@ -38,12 +38,14 @@ impl Scene {
             REVALIDATE => Some((REVALIDATE, packet.decode::<Revalidated>().unwrap().session_id)),
             kind => Some((kind, packet.zxid)),
         };
-        let sent = self.out.drain(..).filter_map(|output| match output {
-            LeaderOutput::Send { link: to, packet } if to == link => show(packet),
-            LeaderOutput::Broadcast { links, packet } if links.contains(&link) => show(packet),
-            _ => None,
+        let sent = self.out.drain(..).flat_map(|output| match output {
+            LeaderOutput::Send { link: to, packet } if to == link => vec![packet],
+            LeaderOutput::Broadcast { links, packets } if links.contains(&link) => {
+                packets.packets().collect()
+            }
+            _ => Vec::new(),
         });
-        sent.collect()
+        sent.filter_map(show).collect()
     }
 }
 

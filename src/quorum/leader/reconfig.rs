@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{LeaderCore, LeaderOutput, Learner, Outstanding, broadcast};
+use super::{LeaderCore, LeaderOutput, Learner, broadcast};
 use crate::config::{Hostnames, PeerAddress, QuorumConfig};
 use crate::quorum::verifier::QuorumVerifier;
 use crate::wire::epoch_start;
@@ -67,17 +67,14 @@ impl LeaderCore {
         self.propose_config(self.last_proposed, config);
     }
 
-    pub(super) fn commit_reconfig(
-        &mut self,
-        pending: PendingConfig,
-        done: &Outstanding,
-        out: &mut Vec<LeaderOutput>,
-    ) {
+    /// Announces the commit of the oldest proposal, which is that of `pending`.
+    pub(super) fn commit_reconfig(&mut self, pending: PendingConfig, out: &mut Vec<LeaderOutput>) {
         let designated = self.activate_config(pending, out);
+        let done = &self.outstanding[0];
         let commit =
             || QuorumPacket::new(packet::COMMIT_AND_ACTIVATE, done.zxid, designated.to_be_bytes());
         let inform = || {
-            let data = write_inform_and_activate(designated, done.proposal.payload());
+            let data = write_inform_and_activate(designated, &done.txn);
             QuorumPacket::new(packet::INFORM_AND_ACTIVATE, done.zxid, data)
         };
         broadcast(&self.forwarding.followers, commit, out);

@@ -370,11 +370,9 @@ fn learners_are_told_before_later_commits_and_each_in_its_way() {
     scene.ack(1, z + 1);
     let mut kinds = BTreeMap::new();
     for output in &scene.out {
-        match output {
-            LeaderOutput::Broadcast { links, packet } if packet.kind != packet::PROPOSAL => {
-                kinds.extend(links.iter().map(|link| (*link, packet.kind)));
-            }
-            _ => {}
+        let LeaderOutput::Broadcast { links, packets } = output else { continue };
+        for packet in packets.views().filter(|packet| packet.kind != packet::PROPOSAL) {
+            kinds.extend(links.iter().map(|link| (*link, packet.kind)));
         }
     }
     let commit = packet::COMMIT_AND_ACTIVATE;

@@ -8,6 +8,7 @@ use super::{
     Forwarding, LeaderCore, LeaderOutput, Learner, LinkId, OnDisk, Phase, Stage, learners,
 };
 use crate::wire::epoch_start;
+use crate::wire::quorum::{QuorumPacket, packet};
 
 /// Begins the sync of a learner, if it has acknowledged the epoch.
 pub(super) fn find_history(link: LinkId, learner: &mut Learner, out: &mut Vec<LeaderOutput>) {
@@ -40,7 +41,8 @@ impl LeaderCore {
         out.push(LeaderOutput::Send { link, packet: newleader });
         if !observer {
             for o in &self.outstanding {
-                out.push(LeaderOutput::Send { link, packet: o.proposal.clone() });
+                let packet = QuorumPacket::new(packet::PROPOSAL, o.zxid, Arc::clone(&o.txn));
+                out.push(LeaderOutput::Send { link, packet });
             }
         }
     }

@@ -18,7 +18,7 @@ fn txn(zxid: i64, txn: &Txn) -> Vec<u8> {
 
 fn reconfig(zxid: i64) -> Vec<u8> {
     let (path, data) = ("/zookeeper/config".to_owned(), Some(TEXT.as_bytes().into()));
-    txn(zxid, &Txn::Reconfig(SetDataTxn { path, data, version: -1 }))
+    txn(zxid, &Txn::Reconfig(SetDataTxn { path: path.into(), data, version: -1 }))
 }
 
 /// A learner that serves.
@@ -72,7 +72,7 @@ impl Scene {
         let name = |output: &LearnerOutput| match output {
             LearnerOutput::LastSeenConfig(text) => format!("seen {}", text == TEXT),
             LearnerOutput::Append { zxid, .. } => format!("append {zxid:x}"),
-            LearnerOutput::Commit(record, _) => format!("commit {:x}", record.header.zxid),
+            LearnerOutput::Commit(txn) => format!("commit {:x}", txn.header().zxid),
             LearnerOutput::Activate { config, designated_leader } => {
                 format!("activate {} {designated_leader}", config == TEXT)
             }

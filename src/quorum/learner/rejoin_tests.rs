@@ -3,22 +3,21 @@
 
 use super::*;
 use crate::wire::quorum::PROTOCOL_VERSION;
+use crate::wire::{TxnHeader, TxnRecord};
 
 fn zxid(counter: i64) -> i64 {
     epoch_start(1) + counter
 }
 
-fn logged(counter: i64, session: i64) -> (TxnRecord, Arc<[u8]>) {
+fn logged(counter: i64, session: i64) -> EncodedTxn {
     let txn = Txn::Error(0);
     let header =
         TxnHeader { client_id: session, cxid: 1, zxid: zxid(counter), time: 0, op: txn.op() };
-    let mut bytes = header.to_bytes();
-    txn.write_body(&mut bytes);
-    (TxnRecord { header, txn, digest: None }, bytes.into())
+    EncodedTxn::parse(TxnRecord { header, txn, digest: None }.to_bytes().into()).unwrap()
 }
 
 fn proposal(counter: i64, session: i64) -> QuorumPacket {
-    QuorumPacket::new(packet::PROPOSAL, zxid(counter), logged(counter, session).1)
+    QuorumPacket::new(packet::PROPOSAL, zxid(counter), logged(counter, session).into_bytes())
 }
 
 /// Returns the follower once `currentEpoch` is durable, and its outputs since TRUNC.
@@ -57,8 +56,7 @@ fn ack(counter: i64) -> LearnerOutput {
 }
 
 fn commit(counter: i64) -> LearnerOutput {
-    let (record, bytes) = logged(counter, 7);
-    LearnerOutput::Commit(Box::new(record), bytes)
+    LearnerOutput::Commit(logged(counter, 7))
 }
 
 #[test]
@@ -87,6 +85,6 @@ fn nothing_is_acknowledged_or_applied_if_the_leader_has_other_proposals() {
 fn an_interrupted_sync_returns_all_uncommitted_proposals() {
     let (mut core, mut out) = rejoined();
     core.packet(proposal(3, 7), 0, &mut out);
-    let zxids = Vec::from_iter(core.into_uncommitted().map(|(record, _)| record.header.zxid));
+    let zxids = Vec::from_iter(core.into_uncommitted().map(|txn| txn.header().zxid));
     assert_eq!(zxids, [zxid(3), zxid(4)]);
 }

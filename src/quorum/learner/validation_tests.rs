@@ -4,7 +4,7 @@ use super::*;
 use crate::wire::quorum::packet::{
     ACK, COMMIT, DIFF, INFORM, LEADERINFO, NEWLEADER, PING, PROPOSAL, SNAP, UPTODATE,
 };
-use crate::wire::txn::SetDataTxn;
+use crate::wire::txn::{SetDataTxn, TxnHeader, TxnRecord};
 
 const LAST: i64 = 0x1_0000_0005;
 const START: i64 = 0x2_0000_0000;
@@ -175,19 +175,4 @@ fn a_reconfiguration_in_a_sync_is_pending_unless_something_has_replaced_it() {
         assert_eq!(out[0] == LearnerOutput::LastSeenConfig("text".into()), is_pending, "{what}");
         assert!(matches!(out.last(), Some(LearnerOutput::Append { .. })), "{what}");
     }
-}
-
-#[test]
-fn a_long_sync_leaves_a_bounded_number_of_allocations() {
-    let mut core = learner_in(Phase::Syncing, false);
-    let zxids = (1..=2 * SPARE_RECORDS as i64).map(|n| LAST + n);
-    let mut out = Vec::new();
-    zxids.clone().for_each(|zxid| core.packet(delete(PROPOSAL, zxid), 0, &mut out));
-    zxids.for_each(|zxid| core.packet(bare(COMMIT, zxid), 0, &mut out));
-    for output in out {
-        if let LearnerOutput::Commit(record, _) = output {
-            core.unbox(record);
-        }
-    }
-    assert_eq!(core.spare.len(), SPARE_RECORDS);
 }

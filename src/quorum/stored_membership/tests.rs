@@ -23,7 +23,7 @@ fn config(host: &str, voters: i64, version: i64) -> QuorumConfig {
 fn grown() -> DataTree {
     let mut tree = DataTree::new(TreeOptions::default());
     for (voters, zxid) in [(4, FOUR), (5, FIVE)] {
-        let data = Some(config("h", voters, zxid).to_string().as_bytes().into());
+        let data = Some(config("h", voters, zxid).to_string().into_bytes().into());
         let txn = Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 });
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 0, op: txn.op() };
         tree.apply(&header, &txn, &mut |_| {});
@@ -292,7 +292,7 @@ fn only_lines_that_keep_a_voter_override_the_membership_in_the_data() {
 #[test]
 fn a_removal_counts_although_only_a_snapshot_has_it() {
     let removal = parse(&format!("server.2=h2:1:2 server.3=h3:1:2 version={FIVE:x}"));
-    let data = Some(removal.to_string().as_bytes().into());
+    let data = Some(removal.to_string().into_bytes().into());
     let txn = Txn::Reconfig(SetDataTxn { path: CONFIG_NODE.into(), data, version: -1 });
     let mut tree = empty();
     let header = TxnHeader { client_id: 1, cxid: 1, zxid: FIVE, time: 0, op: txn.op() };

@@ -8,7 +8,6 @@ use crate::quorum::leader::{LeaderCore, LeaderOutput, LinkId};
 use crate::replica::Sequencer;
 use crate::replica::requests::{PendingRequests, Unfinished};
 use crate::replica::sessions::expiry::Expiry;
-use crate::session::Owner;
 use crate::wire::authinfo::AuthInfo;
 
 /// A leadership transfer in progress.
@@ -81,11 +80,11 @@ impl Leading {
         self.core.may_propose() && self.transfer.is_none()
     }
 
-    /// The owner of the sessions behind a link. A learner that reconnects keeps its sessions, since
+    /// The link that owns the sessions behind `link`. A learner that reconnects keeps its sessions, since
     /// it may have held their connections; its earlier link is closed by then.
-    pub(in crate::replica) fn owner(&mut self, link: LinkId, observer: i64) -> Owner {
+    pub(in crate::replica) fn owning_link(&mut self, link: LinkId) -> LinkId {
         let first = self.core.sid_of(link).map(|sid| *self.first_links.entry(sid).or_insert(link));
-        Owner::Learner { link: first.unwrap_or(link), observer }
+        first.unwrap_or(link)
     }
 
     /// The caller of a forwarded request. It reuses the memory of the previous one.

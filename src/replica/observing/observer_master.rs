@@ -65,7 +65,9 @@ impl Replica {
             ObserverMasterOutput::Send { link, packet } => {
                 self.send_to_learner(link, &packet, cx, out)
             }
-            ObserverMasterOutput::Broadcast { links, packet } => out.broadcast(links, &packet),
+            ObserverMasterOutput::Broadcast { links, packet } => {
+                out.broadcast(links, packet.into())
+            }
             ObserverMasterOutput::Close { link, reason } => close_learner(link, &reason, out),
             ObserverMasterOutput::FindHistory { link, peer } => {
                 self.find_history(link, peer, cx, out);

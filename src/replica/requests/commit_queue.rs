@@ -4,12 +4,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::base::metrics::ServerMetrics;
-use crate::pipeline::commit::{CommitStage, SessionChange, Work};
+use super::clients::path_of;
+use crate::pipeline::commit::{CommitMetrics, CommitStage, SessionChange, Work};
 use crate::pipeline::history::CommittedLog;
 use crate::pipeline::outbox::IoOutbox;
-use crate::tree::{DataTree, DbState, PREFETCH_GROUP};
-use crate::wire::Txn;
+use crate::tree::{DataTree, DbState, Found, PREFETCH_GROUP};
 
 /// Invariants:
 /// - Work is applied in the order in which it was queued, and after a pending replacement.
@@ -47,12 +46,7 @@ impl CommitQueue {
     /// The paths that the next transactions change, for prefetching.
     pub fn next_paths(&self) -> impl Iterator<Item = &[u8]> {
         self.ready.iter().take(PREFETCH_GROUP).filter_map(|work| match work {
-            Work::Txn { record, .. } => match &record.txn {
-                Txn::SetData(txn) => Some(txn.path.as_bytes()),
-                Txn::Create(txn) | Txn::Create2(txn) => Some(txn.path.as_bytes()),
-                Txn::Delete(path) => Some(path.as_bytes()),
-                _ => None,
-            },
+            Work::Txn { txn, .. } => path_of(txn.header().op, txn.body()),
             _ => None,
         })
     }
@@ -101,10 +95,11 @@ impl CommitQueue {
     pub fn apply(
         &mut self,
         work: Work,
+        found: Found<'_>,
         db: &mut DbState,
         io: &mut IoOutbox,
-        metrics: &ServerMetrics,
+        metrics: &CommitMetrics<'_>,
     ) -> Option<SessionChange> {
-        self.stage.perform(work, db, io, metrics)
+        self.stage.perform(work, found, db, io, metrics)
     }
 }

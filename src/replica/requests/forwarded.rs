@@ -8,7 +8,7 @@ use crate::base::hash::IdMap;
 use crate::pipeline::ConnId;
 use crate::pipeline::commit::{Origin, ReplyTo};
 use crate::quorum::leader::LinkId;
-use crate::wire::{TxnRecord, code};
+use crate::wire::{TxnHeader, code};
 
 /// The sender of a `sync`.
 pub(in crate::replica) enum SyncSender {
@@ -53,10 +53,10 @@ impl ForwardedRequests {
     }
 
     /// Removes the request that a committed transaction answers, and returns who waits for it.
-    pub fn take_origin(&mut self, record: &TxnRecord) -> Origin {
-        if record.header.op == code::CREATE_SESSION {
-            return self.new_sessions.remove(&record.header.client_id).unwrap_or(Origin::Nobody);
+    pub fn take_origin(&mut self, txn: &TxnHeader) -> Origin {
+        if txn.op == code::CREATE_SESSION {
+            return self.new_sessions.remove(&txn.client_id).unwrap_or(Origin::Nobody);
         }
-        self.pending.take_write(&record.header).map_or(Origin::Nobody, Origin::Client)
+        self.pending.take_write(txn).map_or(Origin::Nobody, Origin::Client)
     }
 }

@@ -8,7 +8,7 @@ use crate::pipeline::commit::{Origin, Work};
 use crate::pipeline::prep::{self, Context, Outcome, Prep, PrepRequest, Prepared};
 use crate::replica::membership::EnsembleView;
 use crate::replica::{Cx, Outputs, Replica, Role};
-use crate::wire::{Put, TxnRecord, code};
+use crate::wire::{Put, code};
 
 /// More expired sessions make the next tick due at once, so that requests interleave with them.
 const EXPIRIES_PER_TICK: usize = 64;
@@ -86,7 +86,8 @@ impl Replica {
     }
 
     fn propose(&mut self, prepared: Prepared, origin: Origin, cx: Cx<'_>, out: &mut Outputs) {
-        let Prepared { header, txn, digest, bytes, reconfig, .. } = prepared;
+        let Prepared { txn, reconfig, .. } = prepared;
+        let (header, bytes) = (txn.header(), Arc::clone(txn.bytes()));
         let reconfig: Option<Arc<QuorumConfig>> = reconfig.map(Arc::from);
         if let Some(config) = &reconfig {
             self.recovery.proposing(config);
@@ -94,11 +95,9 @@ impl Replica {
         }
         let (zxid, session) = (header.zxid, header.client_id);
         let is_close = header.op == code::CLOSE_SESSION;
-        let record = TxnRecord { header, txn, digest };
-        let work = Work::Txn { record, bytes: Arc::clone(&bytes), origin };
         if let Some(sequencer) = self.role.sequencer() {
             sequencer.untimed_closes += i64::from(is_close);
-            sequencer.push_proposal(zxid, session, work);
+            sequencer.push_proposal(zxid, session, Work::Txn { txn, origin });
         }
         if !matches!(self.role, Role::Leading(_)) {
             return self.append(zxid, bytes, out);
@@ -159,7 +158,11 @@ impl Replica {
             };
             // The deletion would follow a write that the tree does not show yet, and that may have
             // renewed or replaced the znode (ZOOKEEPER-5129). The next scan judges the result.
-            if self.role.sequencer().is_none_or(|it| it.prep.has_outstanding_change(&path)) {
+            if self
+                .role
+                .sequencer()
+                .is_none_or(|it| it.prep.has_outstanding_change(&cx.db.tree, &path))
+            {
                 continue;
             }
             log::info!("Attempting to delete candidate container: {path}");

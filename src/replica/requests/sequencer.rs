@@ -168,7 +168,7 @@ impl Sequencer {
     pub(in crate::replica) fn proposed_at(&self, zxid: i64) -> Option<i64> {
         let first = self.in_flight.partition_point(|f| f.zxid < zxid);
         match &self.in_flight.get(first).filter(|f| f.zxid == zxid)?.work {
-            Work::Txn { record, .. } => Some(record.header.time),
+            Work::Txn { txn, .. } => Some(txn.header().time),
             _ => None,
         }
     }
@@ -178,8 +178,8 @@ impl Sequencer {
         let mut unfinished = Unfinished::default();
         for InFlight { session, work, body, .. } in self.in_flight {
             let pending = match work {
-                Work::Txn { record, bytes, origin } => {
-                    unfinished.uncommitted.push((record, bytes));
+                Work::Txn { txn, origin } => {
+                    unfinished.uncommitted.push(txn);
                     let (Origin::Client(to), Some(body)) = (origin, body) else { continue };
                     Pending::Request(to, body)
                 }

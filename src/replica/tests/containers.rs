@@ -12,7 +12,8 @@ fn with_containers(count: usize, per_minute: i64) -> Bench {
     Bench::prepared(1, THREE, change, |setup, tree| {
         for index in 0..count {
             let (path, acl) = (format!("/{index}"), Acl::open_unsafe().into());
-            let txn = CreateContainerTxn { path, data: None, acl, parent_cversion: -1 };
+            let txn =
+                CreateContainerTxn { path: path.into(), data: None, acl, parent_cversion: -1 };
             apply(tree, 0, &Txn::CreateContainer(txn));
         }
         setup

@@ -46,7 +46,11 @@ fn an_idle_server_frees_what_a_snapshot_has_kept_without_sleeping() {
     let paths = Vec::from_iter((0..2_000).map(|index| format!("/{index}")));
     let set = |path: &String, version| {
         let (path, data) = (path.clone(), Some(vec![0; 1_000].into()));
-        apply(&mut bench.db.write().tree, 0, &Txn::SetData(SetDataTxn { path, data, version }));
+        apply(
+            &mut bench.db.write().tree,
+            0,
+            &Txn::SetData(SetDataTxn { path: path.into(), data, version }),
+        );
     };
     paths.iter().for_each(|path| apply(&mut bench.db.write().tree, 0, &create_txn(path)));
     paths.iter().for_each(|path| set(path, 1));
@@ -71,7 +75,7 @@ fn a_follower_keeps_fewer_recent_transactions_while_memory_is_short() {
         bench.input(Input::Memory { limit, free });
         for zxid in zxids.by_ref().take(30) {
             let write =
-                SetDataTxn { path: "/".into(), data: Some([0; MB / 20].into()), version: 1 };
+                SetDataTxn { path: "/".into(), data: Some(vec![0; MB / 20].into()), version: 1 };
             bench.hear_commit(link, &record(zxid, 1, 1, Txn::SetData(write)));
         }
         let memory = bench.replica().memory();

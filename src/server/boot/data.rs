@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_log_with_a_gap_is_rejected() {
-        use crate::wire::{Record, Txn, TxnHeader, TxnRecord, code};
+        use crate::wire::{Txn, TxnHeader, TxnRecord, code};
         let (disk, layout) = (storage::mem_disk::MemDisk::new().shared(), Layout::new("/d", None));
         let settings = StorageSettings { disk, layout, ..storage_settings(&Config::defaults()) };
         recover_with(&settings, true).unwrap();

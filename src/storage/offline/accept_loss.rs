@@ -14,7 +14,7 @@ use crate::storage::state::watermark::{self, Watermark};
 use crate::storage::{epoch, layout, set_aside, snap_store};
 use crate::tree::DataTree;
 use crate::wire::data_report::Condition;
-use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};
+use crate::wire::{TxnRecord, counter_of, epoch_of, epoch_start};
 
 /// The data that can be kept.
 pub(crate) struct Salvage {
@@ -114,7 +114,7 @@ impl DataDir<'_> {
             let has_gap = cursor.gap().is_some()
                 || watermark.has_gap(last, next).unwrap_or(!has_base && !is_first(next))
                 || snapshots.iter().any(|file| last < file.zxid && file.zxid < next - 1);
-            match TxnRecord::read(&mut Reader::new(cursor.record().bytes)) {
+            match TxnRecord::from_bytes(cursor.record().bytes) {
                 Ok(record) if !has_gap && next <= limit => {
                     tree.apply(&record.header, &record.txn, &mut |_| {});
                     if let Some(digest) = &record.digest {

@@ -7,7 +7,7 @@ use std::slice;
 use super::point_in_time::Stamp;
 use crate::storage::disk::Disk;
 use crate::storage::log_reader::LogCursor;
-use crate::wire::{Record, Txn, TxnRecord};
+use crate::wire::{EncodedTxn, Txn, TxnRecord};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Deletion {
@@ -30,7 +30,11 @@ pub(crate) fn last(
 }
 
 /// The readable transactions up to `zxid`.
-fn records(disk: &dyn Disk, logs: &[(i64, PathBuf)], zxid: i64) -> impl Iterator<Item = TxnRecord> {
+fn records(
+    disk: &dyn Disk,
+    logs: &[(i64, PathBuf)],
+    zxid: i64,
+) -> impl Iterator<Item = EncodedTxn> {
     logs.chunks(1).flat_map(move |log| {
         let mut cursor = LogCursor::over(log, None);
         std::iter::from_fn(move || {
@@ -38,16 +42,17 @@ fn records(disk: &dyn Disk, logs: &[(i64, PathBuf)], zxid: i64) -> impl Iterator
             if !has_record || cursor.record().zxid > zxid {
                 return None;
             }
-            TxnRecord::from_bytes(cursor.record().bytes).ok()
+            EncodedTxn::parse(cursor.record().bytes.into()).ok()
         })
     })
 }
 
-fn find(records: impl Iterator<Item = TxnRecord>, top: &str) -> Option<Deletion> {
+fn find(records: impl Iterator<Item = EncodedTxn>, top: &str) -> Option<Deletion> {
     let is_within =
         |path: &str| path.strip_prefix(top).is_some_and(|it| it.is_empty() || it.starts_with('/'));
     let (mut found, mut first_deletes, mut last_delete) = (None, BTreeMap::new(), None);
-    for TxnRecord { header, txn, .. } in records {
+    for encoded in records {
+        let TxnRecord { header, txn, .. } = encoded.record();
         let (session, stamp) = (header.client_id, Stamp { zxid: header.zxid, time: header.time });
         for part in applied_parts(&txn) {
             match part {
@@ -76,7 +81,7 @@ fn find(records: impl Iterator<Item = TxnRecord>, top: &str) -> Option<Deletion>
 }
 
 /// The log keeps the operations before the failed one of a multi, although none was applied.
-fn applied_parts(txn: &Txn) -> &[Txn] {
+fn applied_parts<'a>(txn: &'a Txn<'a>) -> &'a [Txn<'a>] {
     match txn {
         Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => &[],
         Txn::Multi(parts) => parts,
@@ -84,7 +89,7 @@ fn applied_parts(txn: &Txn) -> &[Txn] {
     }
 }
 
-fn written_path(txn: &Txn) -> Option<&str> {
+fn written_path<'a>(txn: &'a Txn) -> Option<&'a str> {
     Some(match txn {
         Txn::Create(it) | Txn::Create2(it) => &it.path,
         Txn::CreateContainer(it) => &it.path,
@@ -98,17 +103,18 @@ fn written_path(txn: &Txn) -> Option<&str> {
 mod tests {
     use super::*;
     use crate::wire::TxnHeader;
+    use crate::wire::encoded_acl::EncodedAcl;
     use crate::wire::txn::{CreateContainerTxn, CreateTtlTxn, SetDataTxn};
 
-    fn delete(path: &str) -> Txn {
-        Txn::Delete(path.into())
+    fn delete(path: &str) -> Txn<'static> {
+        Txn::Delete(path.to_owned().into())
     }
 
     /// The deletion of /a. Each row has a session.
     fn deletion(rows: Vec<(i64, Txn)>) -> Option<Deletion> {
         let records = rows.into_iter().zip(1..).map(|((client_id, txn), zxid)| {
             let header = TxnHeader { client_id, cxid: 1, zxid, time: zxid, op: txn.op() };
-            TxnRecord { header, txn, digest: None }
+            EncodedTxn::parse(TxnRecord { header, txn, digest: None }.to_bytes().into()).unwrap()
         });
         find(records, "/a")
     }
@@ -130,8 +136,9 @@ mod tests {
 
     #[test]
     fn a_recursive_deletion_begins_with_the_first_delete_of_its_session() {
-        let set =
-            |path: &str| Txn::SetData(SetDataTxn { path: path.into(), data: None, version: 1 });
+        let set = |path: &'static str| {
+            Txn::SetData(SetDataTxn { path: path.into(), data: None, version: 1 })
+        };
         let rows = vec![
             (2, delete("/a/by-another")),
             (1, delete("/ab")),
@@ -141,7 +148,7 @@ mod tests {
             (1, Txn::Multi(vec![delete("/a/b"), delete("/a")])),
         ];
         assert_eq!(found(rows), Some((6, Some(3))));
-        let (path, acl) = (String::from("/a/c"), std::sync::Arc::<[_]>::from([]));
+        let (path, acl) = (std::borrow::Cow::from("/a/c"), EncodedAcl::default());
         let container = CreateContainerTxn {
             path: path.clone(),
             data: None,

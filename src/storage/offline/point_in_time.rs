@@ -13,9 +13,7 @@ use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::state::watermark::Watermark;
 use crate::storage::{disk, recovery, set_aside, snapshot};
 use crate::tree::{DataTree, TreeOptions};
-use crate::wire::{
-    DecodeError, Record, Txn, TxnRecord, counter_of, epoch_of, follows, path, time_of,
-};
+use crate::wire::{DecodeError, Txn, TxnRecord, counter_of, epoch_of, follows, path, time_of};
 
 /// Why the files do not yield a tree.
 #[derive(Debug)]

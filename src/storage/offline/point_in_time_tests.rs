@@ -26,8 +26,13 @@ fn append(log: &mut TxnLog, tree: &mut DataTree, zxids: impl Iterator<Item = i64
     for zxid in zxids {
         let parent_cversion = created(tree) as i32 + 1;
         let (path, acl) = (format!("/é{zxid:x}"), Acl::open_unsafe().into());
-        let txn =
-            Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion });
+        let txn = Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl,
+            ephemeral: false,
+            parent_cversion,
+        });
         let time = 10 * i64::from(parent_cversion);
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time, op: code::CREATE };
         tree.apply(&header, &txn, &mut |_| {});
@@ -142,13 +147,19 @@ fn without_digests_a_new_epoch_is_unproven_and_a_skipped_one_is_refused() {
 
 #[test]
 fn a_transaction_that_can_hide_a_gap_proves_nothing() {
-    let path = || String::from("/é100000001");
+    let path = || std::borrow::Cow::from("/é100000001");
     let set = |version| Txn::SetData(SetDataTxn { path: path(), data: None, version });
     let set_acl = |version| Txn::SetAcl(SetAclTxn { path: path(), acl: [].into(), version });
     let close = |paths| Txn::CloseSession(Some(CloseSessionTxn { paths: Some(paths) }));
     let create_child = |parent_cversion| {
         let (path, acl) = (format!("{}/child", path()), [].into());
-        Txn::Create(CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion })
+        Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl,
+            ephemeral: false,
+            parent_cversion,
+        })
     };
     for (txn, is_proof) in [
         (create_child(1), true),

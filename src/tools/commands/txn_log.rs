@@ -14,7 +14,7 @@ use crate::cli::err;
 use crate::cli::program::{Arguments, Grammar, Opt, Subcommand, UsageError};
 use crate::storage::log_reader::{Frame, FrameError, Frames, HEADER};
 use crate::tools::host::owner;
-use crate::wire::{Acl, Record, Txn, TxnRecord, counter_of, epoch_of, parse_zxid};
+use crate::wire::{Acl, Txn, TxnRecord, counter_of, epoch_of, parse_zxid};
 
 pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     name: "txnlog",
@@ -323,7 +323,7 @@ fn body(txn: &Txn) -> String {
             "{},{},{},{},{}",
             txn.path,
             text(&txn.data),
-            acl_list(&txn.acl),
+            acl_list(&txn.acl.list()),
             txn.ephemeral,
             txn.parent_cversion
         ),
@@ -332,7 +332,7 @@ fn body(txn: &Txn) -> String {
                 "{},{},{},{}",
                 txn.path,
                 text(&txn.data),
-                acl_list(&txn.acl),
+                acl_list(&txn.acl.list()),
                 txn.parent_cversion
             )
         }
@@ -340,7 +340,7 @@ fn body(txn: &Txn) -> String {
             "{},{},{},{},{}",
             txn.path,
             text(&txn.data),
-            acl_list(&txn.acl),
+            acl_list(&txn.acl.list()),
             txn.parent_cversion,
             txn.ttl
         ),
@@ -349,7 +349,8 @@ fn body(txn: &Txn) -> String {
             format!("{},{},{}", txn.path, text(&txn.data), txn.version)
         }
         Txn::SetAcl(txn) => {
-            let entries = txn.acl.iter().map(|entry| format!("s{{{}}}", acl_entry(entry)));
+            let entries =
+                txn.acl.list().into_iter().map(|entry| format!("s{{{}}}", acl_entry(&entry)));
             let entries = entries.collect::<Vec<_>>().join(",");
             format!("'{},v{{{entries}}},{}", txn.path, txn.version)
         }

@@ -12,7 +12,7 @@ use ironkeeper::internals::storage::{
 };
 use ironkeeper::internals::tree::DataTree;
 use ironkeeper::internals::wire::session_key::{Phase, Secret, SessionKey, SessionSet};
-use ironkeeper::internals::wire::{Record, Txn, TxnHeader, TxnRecord, code};
+use ironkeeper::internals::wire::{Txn, TxnHeader, TxnRecord, code};
 
 use crate::harness::{apply_next_txn, empty_tree, run_batch};
 

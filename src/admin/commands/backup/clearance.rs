@@ -10,7 +10,7 @@ use crate::admin::access::Denied;
 use crate::storage::log_range::LogRange;
 use crate::storage::log_reader::Bookmark;
 use crate::storage::{Layout, RealDisk, SnapshotFile, StorageError, snap_store, verify};
-use crate::wire::{Acl, Id, Record, Txn, TxnRecord};
+use crate::wire::{Acl, Id, Txn, TxnRecord};
 
 /// Enough for several backups that follow one member.
 const MAX_CLEARANCES: usize = 16;
@@ -137,6 +137,6 @@ impl Reader<'_> {
             Txn::Multi(parts) => return parts.iter().all(|part| self.may_copy_txn(part)),
             _ => return true,
         };
-        (self.may_copy)(acl)
+        (self.may_copy)(&acl.list())
     }
 }

@@ -43,9 +43,10 @@ fn each_write_is_audited_with_what_it_asks_for() {
 /// Executes a request. Returns its audit lines from the operation on.
 fn audit_lines(w: &mut World, (op, body): (i32, Vec<u8>)) -> Vec<String> {
     let audited = Audited::new(ME, op, &body).unwrap();
-    let Prepared { header, txn, .. } = w.prepare(ME, (op, body));
-    let applied = w.tree.apply(&header, &txn, &mut |_| {});
-    w.prep.applied(header.zxid);
+    let prepared = w.prepare(ME, (op, body));
+    let record = prepared.txn.record();
+    let applied = w.tree.apply(&record.header, &record.txn, &mut |_| {});
+    w.prep.applied(record.header.zxid);
     let caller = Caller { ids: w.ids.as_slice().into() };
     let to = ReplyTo { conn: ConnId(1), slot: 0, xid: 7, op, caller, audited: None };
     let mut lines = Vec::new();

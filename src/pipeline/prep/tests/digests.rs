@@ -41,7 +41,7 @@ fn run_random_requests(w: &mut World, random: &mut Random) -> usize {
         let request = if random.below(25) == 0 { close() } else { any_request(random) };
         let prepared = w.prepare(session, request);
         succeeded += usize::from(prepared.err == 0);
-        if matches!(prepared.txn, Txn::CloseSession(_)) {
+        if matches!(prepared.body(), Txn::CloseSession(_)) {
             w.sessions.remove_session(session);
         }
         waiting.push_back(prepared);

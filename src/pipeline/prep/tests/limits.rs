@@ -23,20 +23,31 @@ fn a_tree_above_half_of_its_limit_does_not_grow_while_memory_is_critical() {
 fn with_counter(counter: i32) -> World {
     let mut w = World::new();
     w.must(ME, create("/p", 0));
-    let Prepared { header, txn: Txn::Create(mut txn), .. } = w.prepare(ME, create("/p/a", 0))
-    else {
-        panic!("not a create")
-    };
+    let prepared = w.prepare(ME, create("/p/a", 0));
+    let Txn::Create(mut txn) = prepared.body() else { panic!("not a create") };
     txn.parent_cversion = counter;
-    w.tree.apply(&header, &Txn::Create(txn), &mut |_| {});
+    w.tree.apply(&prepared.txn.header(), &Txn::Create(txn), &mut |_| {});
     w.prep = Prep::new(w.prep.options.clone(), w.prep.last_zxid(), &w.tree);
     w
+}
+
+/// The place of the deleted parent goes to a znode with the same name under another parent.
+#[test]
+fn a_znode_that_a_multi_replaces_is_not_found_at_its_old_place() {
+    let mut w = World::new();
+    for path in ["/p", "/q"] {
+        w.must(ME, create(path, 0));
+    }
+    let replace = vec![delete("/p", -1), create("/q/p", 0), create("/p", 0), create("/p/a", 0)];
+    w.must(ME, multi(replace));
+    let children = |path| Vec::from_iter(w.tree.children(w.tree.lookup(path).unwrap()));
+    assert_eq!((children("/p"), children("/q/p")), (vec!["a"], vec![]));
 }
 
 #[test]
 fn a_create_after_the_last_cversion_predicts_the_digest() {
     let mut w = with_counter(i32::MAX);
-    assert!(w.must(ME, create("/p/b", 0)).digest.is_some());
+    assert!(w.must(ME, create("/p/b", 0)).txn.record().digest.is_some());
     assert_eq!(children(&w, "/p"), ["a", "b"]);
 }
 
@@ -107,7 +118,8 @@ fn a_multi_logs_create2_only_if_that_is_enabled() {
         let mut w = World::new();
         w.prep.options.multi_create2 = is_enabled;
         let request = multi(vec![create_by(code::CREATE2, "/a", 0, Acl::open_unsafe())]);
-        let Txn::Multi(parts) = w.must(ME, request).txn else { panic!("not a multi") };
+        let prepared = w.must(ME, request);
+        let Txn::Multi(parts) = prepared.body() else { panic!("not a multi") };
         assert_eq!(Vec::from_iter(parts.iter().map(Txn::op)), [logged]);
     }
 }

@@ -13,7 +13,7 @@ use crate::storage::layout::{self, Layout};
 use crate::storage::log_reader::{LogCursor, log_files};
 use crate::storage::snap_store::{self, SnapshotFile};
 use crate::tree::TreeOptions;
-use crate::wire::{Reader, Record as _, TxnRecord};
+use crate::wire::TxnRecord;
 
 const ABSENT_NAME: &str = "lastLog.absent";
 
@@ -182,15 +182,16 @@ pub(in crate::storage) fn is_superseded(
     let mut cursor = LogCursor::over(&[newest], None);
     let mut last = None;
     while cursor.advance(disk)? {
-        last = TxnRecord::read(&mut Reader::new(cursor.record().bytes)).ok();
+        last =
+            TxnRecord::from_bytes(cursor.record().bytes).ok().map(|it| (it.header.zxid, it.digest));
     }
-    let Some(last) = last.filter(|txn| txn.header.zxid < log.zxid) else { return Ok(false) };
+    let Some((zxid, digest)) = last.filter(|(zxid, _)| *zxid < log.zxid) else { return Ok(false) };
     if has_absent_log_returned(disk, layout)? {
         return Ok(true);
     }
-    let snapshot = snapshots.iter().find(|it| it.zxid == last.header.zxid);
+    let snapshot = snapshots.iter().find(|it| it.zxid == zxid);
     let tree = snapshot.and_then(|it| snap_store::load(disk, it, tree).ok());
-    Ok(tree.is_some_and(|tree| last.digest.is_none_or(|logged| logged.digest == tree.digest())))
+    Ok(tree.is_some_and(|tree| digest.is_none_or(|logged| logged.digest == tree.digest())))
 }
 
 /// Saves the record as `lastLog.absent` before a run without the recorded log. If the disk with

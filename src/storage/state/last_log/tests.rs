@@ -11,7 +11,7 @@ use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::tests::run_batch;
 use crate::storage::{LogCommand, LogOptions, LogWorker, RecoveryOptions, TxnLog, compaction};
 use crate::tree::DataTree;
-use crate::wire::{Record as _, Txn, TxnDigest, TxnHeader, TxnRecord, code};
+use crate::wire::{Txn, TxnDigest, TxnHeader, TxnRecord, code};
 
 struct Server {
     disk: MemDisk,
@@ -544,7 +544,8 @@ fn logs_that_end_at_an_earlier_snapshot_are_permitted_only_with_its_digest() {
         let mut server = Server::new();
         let digest =
             Some(TxnDigest { version: 2, digest: server.open().unwrap().digest() + offset });
-        let first = TxnRecord { digest, ..TxnRecord::from_bytes(&txn(1, 0)).unwrap() };
+        let bytes = txn(1, 0);
+        let first = TxnRecord { digest, ..TxnRecord::from_bytes(&bytes).unwrap() };
         server.write_log_of(1..=1, |_| first.to_bytes());
         server.supersede().unwrap();
         server.run_and_stop_in(&["/unmounted"]);

@@ -13,7 +13,7 @@ use crate::tools::console::output::{printable, progress, without_controls};
 use crate::tools::console::{time, warnings};
 use crate::tools::operations::inventory::{Inventory, Session};
 use crate::tools::remote::{Error, Remote, Result};
-use crate::wire::{DecodeError, Reader, Record, Txn, TxnHeader, TxnRecord};
+use crate::wire::{DecodeError, Reader, Txn, TxnHeader, TxnRecord};
 
 pub(super) struct Filter {
     pub path: Option<String>,
