@@ -84,6 +84,13 @@ class Client:
         self.send(request)
         self.receive()
 
+    def last_zxid(self) -> int:
+        """Reads the root. No other request or event may be outstanding."""
+        self.send((wire.EXISTS, wire.string("/") + wire.flag(False)))
+        length, _, zxid, _ = REPLY_HEADER.unpack(self.input.read(REPLY_HEADER.size))
+        self.input.read(length + 4 - REPLY_HEADER.size)
+        return int(zxid)
+
     def close(self) -> None:
         self.input.close()
         self.socket.close()

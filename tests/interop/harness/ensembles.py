@@ -9,6 +9,7 @@ from kazoo.exceptions import KazooException, NodeExistsError
 
 import wire
 from harness import tree, zk
+from harness.disks import build_library
 from wire import create, string
 
 CONFIG = {"tickTime": 1000}
@@ -110,7 +111,7 @@ class Load(threading.Thread):
         super().__init__(daemon=True)
         self.name, self.acknowledged, self.lost = name, [], False
         self.longest, self.stopping = 0.0, False
-        self.full_speed_until = 0
+        self.full_speed_until = self.pipelined = 0
         self.client = KazooClient(addresses, timeout=20, randomize_hosts=True, **options)
         self.client.add_listener(self.listen)
         self.client.start(30)
@@ -137,6 +138,13 @@ class Load(threading.Thread):
             self.longest, last = max(self.longest, now - last), now
             if number > self.full_speed_until:
                 time.sleep(self.pause)
+
+    def burst(self, count):
+        """Sends creates without waiting for their replies."""
+        for _ in range(count):
+            self.pipelined += 1
+            result = self.client.create_async(f"/{self.name}-burst-{self.pipelined}")
+            result.rawlink(lambda it: it.successful() and self.acknowledged.append(it.value))
 
     def end(self):
         self.stopping = True
@@ -174,6 +182,11 @@ class Loads:
             return all(len(load.acknowledged) >= goal for load, goal in goals)
 
         zk.wait_for("writes to go on", done, 60)
+
+    def burst(self):
+        """Starts batches that are large enough for a leader's writer threads."""
+        for load in self.loads:
+            load.burst(100)
 
     def assert_nobody_lost(self):
         """Call while they run: no session has expired, each ephemeral is on every server."""
@@ -215,3 +228,13 @@ def lead_without_followers(ensemble, count=5, name="lost"):
     for server in others:
         server.wait_serving()
     return zk.wait_leader_among(others)
+
+
+def with_eight_cpus(ensemble):
+    """Our servers then start the threads of a real host. Call it before they start."""
+    source = (zk.REPO / "tests/support/cpus.c").read_text()
+    library = build_library(ensemble[1].directory / "cpus.so", source)
+    for server in ensemble:
+        if server.kind == zk.OURS:
+            server.launcher = ["env", f"LD_PRELOAD={library}", "CPUS=8"]
+    return ensemble

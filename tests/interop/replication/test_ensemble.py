@@ -8,15 +8,16 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import CONFIG, SHORT_LIVED, Loads, assert_one_tree, begin, put, synced
+from harness.ensembles import CONFIG, SHORT_LIVED, Loads, assert_one_tree, begin, put, synced, with_eight_cpus
 from wire import create, flag, string
 
 
 def test_rolling_restart_under_load(lab, quorum_kind, long):
-    ensemble = lab.ensemble([quorum_kind] * 3, CONFIG).start()
+    ensemble = with_eight_cpus(lab.ensemble([quorum_kind] * 3, CONFIG)).start()
     with Loads(ensemble) as loads:
         for _ in range(20 if long else 2):
             for server in ensemble:
+                loads.burst()
                 server.stop()
                 loads.advance()
                 server.start()
@@ -26,10 +27,11 @@ def test_rolling_restart_under_load(lab, quorum_kind, long):
 
 
 def test_leader_killed_again_and_again(lab, quorum_kind, long):
-    ensemble = lab.ensemble([quorum_kind] * 3, CONFIG).start()
+    ensemble = with_eight_cpus(lab.ensemble([quorum_kind] * 3, CONFIG)).start()
     with Loads(ensemble) as loads:
         for _ in range(50 if long else 5):
             leader = ensemble.leader()
+            loads.burst()
             leader.kill()
             loads.advance()
             leader.start()
