@@ -6,14 +6,17 @@
 
 use super::election::Notification;
 use super::identity::Identity;
-use super::quorum::{LearnerInfo, PROTOCOL_UNDOES, QuorumPacket};
+use super::quorum::{LearnerInfo, PROTOCOL_UNDOES, QuorumPacket, packet};
 
 /// What a message announces. Java's messages announce nothing, which is the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Support {
-    /// The peer has fast failover enabled, in this server's version. Announced in votes. On a link,
-    /// a learner shows the same by answering the offer of heartbeats.
+    /// The peer has fast failover enabled, in this server's version. Announced in votes, and in a
+    /// learner's answer to the offer of heartbeats.
     pub fast_failover: bool,
+    /// The leader begins a sync with the digest of the common history. Announced in LEADERINFO, by
+    /// the leader's previous epoch. An observer master does not announce it.
+    pub history_digest: bool,
     /// The peer takes SESSION_KEY and KEY_REPORT. Announced in each message with an identity.
     pub session_key: bool,
     /// The learner can undo all that was never committed. Announced in FOLLOWERINFO and
@@ -33,6 +36,17 @@ impl Support {
         Self { undo, ..Self::of_identity(Identity::of_packet(packet)) }
     }
 
+    /// `epoch_before` is that field of LEADERINFO.
+    pub fn of_leader(epoch_before: Option<i64>) -> Self {
+        Self { history_digest: epoch_before.is_some(), ..Self::default() }
+    }
+
+    /// A learner that accepts the offer of heartbeats answers with HEARTBEAT, and any other learner
+    /// with PING.
+    pub fn of_answer_to_offer(answer: &QuorumPacket) -> Self {
+        Self { fast_failover: answer.kind == packet::HEARTBEAT, ..Self::default() }
+    }
+
     pub fn of_identity(identity: Option<Identity>) -> Self {
         Self { session_key: identity.is_some_and(|it| it.supports_session_key), ..Self::default() }
     }
@@ -42,7 +56,7 @@ impl Support {
 mod tests {
     use super::*;
     use crate::wire::Record;
-    use crate::wire::quorum::{PROTOCOL_VERSION, packet};
+    use crate::wire::quorum::PROTOCOL_VERSION;
 
     #[test]
     fn only_an_ironkeeper_learner_announces_support() {
@@ -59,7 +73,7 @@ mod tests {
         let ours = LearnerInfo { protocol_version: PROTOCOL_UNDOES, last_zxid: Some(0), ..java };
         let mut packet = packet(ours);
         Identity { supports_session_key: true, ..Identity::default() }.append_to(&mut packet);
-        let expected = Support { session_key: true, undo: true, fast_failover: false };
+        let expected = Support { session_key: true, undo: true, ..Support::default() };
         assert_eq!(Support::of_learner(&ours, &packet), expected);
     }
 }

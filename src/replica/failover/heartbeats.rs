@@ -13,6 +13,7 @@ use crate::wire::QuorumPacket;
 use crate::wire::heartbeat::{self, Heartbeat, HeartbeatReply};
 use crate::wire::peer_status::Phase;
 use crate::wire::quorum::packet::{self, HEARTBEAT};
+use crate::wire::support::Support;
 
 impl Replica {
     /// Enables fast failover, if the settings ask for it.
@@ -65,9 +66,10 @@ impl Replica {
         }
     }
 
-    pub(in crate::replica) fn record_support(&mut self, sid: i64, supports: bool) {
+    pub(in crate::replica) fn record_support(&mut self, sid: i64, support: Support) {
         if let Some(failover) = &mut self.failover {
-            failover.record_support(sid, self.membership.server(sid).is_some(), supports);
+            let is_member = self.membership.server(sid).is_some();
+            failover.record_support(sid, is_member, support.fast_failover);
         }
     }
 
@@ -135,7 +137,7 @@ impl Replica {
             // A learner with fast failover accepts the offer before it answers any other PING, so a
             // plain answer first shows a legacy learner.
             if monitor.confirmed_at(link).is_none() {
-                self.record_support(sid, false);
+                self.record_support(sid, Support::of_answer_to_offer(packet));
             }
             return false;
         }
@@ -149,7 +151,7 @@ impl Replica {
         {
             let horizon_lag = packet.zxid;
             horizon.advance(link, sid, (echo, horizon_lag), clock.now);
-            self.record_support(sid, true);
+            self.record_support(sid, Support::of_answer_to_offer(packet));
         }
         true
     }
