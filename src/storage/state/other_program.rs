@@ -2,7 +2,19 @@
 //!
 //! Another program advances Java's files and ignores ours. Each of our files records how far
 //! Java's reached when it was written, so a [`Footprint`] beyond that record is another program's.
-//! Our files are written at different times, so there is one answer for each of them.
+//!
+//! There is one answer for each file, because the files tolerate opposite errors:
+//!
+//! - `sessionKey` is discarded on a suspicion, since an outdated key ends sessions. A power failure
+//!   that leaves `lastLog` behind the newest log suffices, and so does a lost run marker.
+//! - `memberState` is discarded only on proof. With the key's answer, a damaged member could count
+//!   as intact after such a power failure. With this answer for the key, a standalone server, which
+//!   has no epochs, would reject the sessions that Java has opened.
+//! - `highWatermark` and `lastLog` stay in use. Each loses one claim, and only if Java's files have
+//!   passed that file's own record.
+//!
+//! A survey calls [`OtherProgram::infer`] once, and the plans only read the result. A start takes a
+//! second survey only after it has finished a set-aside, which replaces the files in question.
 
 use std::io::ErrorKind;
 use std::path::Path;
