@@ -293,7 +293,7 @@ fn damage_persists_unless_the_digests_show_that_java_has_repaired_it() {
 fn a_recovery_order_does_not_apply_to_an_earlier_backup() {
     let mut member = Member::new();
     member.run_java(4, 0);
-    member.dir().accept_loss(true).unwrap();
+    member.dir().accept_loss(true, None).unwrap();
     assert_eq!(member.open().0, Condition::Survivor);
     member.remove_log(4);
     member.tree = DataTree::new(TreeOptions::default());
@@ -351,7 +351,7 @@ fn a_recovery_keeps_what_the_digests_confirm_against_any_state_file() {
             let member = with_imported_logs(&[0x1_0000_0001, 0x1_0000_0002, 0x2_0000_0001], offset);
             member.disk.remove(&member.layout.snap_dir().join(removed)).unwrap();
             assert_eq!(member.open().0, Condition::Damaged);
-            member.dir().accept_loss(true).unwrap();
+            member.dir().accept_loss(true, None).unwrap();
             assert_eq!(member.open(), (Condition::Survivor, expected), "{removed}, {offset}");
         }
     }
@@ -473,7 +473,7 @@ fn a_recovery_does_not_discard_a_snapshot_that_it_may_not_read() {
     member.open();
     member.disk.make_unreadable(&member.layout.snap_dir().join("snapshot.0"));
     let files = member.disk.files();
-    assert!(member.dir().accept_loss(true).is_err());
+    assert!(member.dir().accept_loss(true, None).is_err());
     assert!(member.disk.files() == files, "the files have changed");
 }
 
@@ -484,7 +484,7 @@ fn a_recovery_without_the_recorded_log_keeps_other_logs_only_if_their_digests_ma
         member.run_java(1, offset);
         let lost = last_log::LogId::of(RawTxn { zxid: 0x1_0000_0002, bytes: b"" });
         last_log::record(&member.disk, &member.layout, lost, true, Mode::Member).unwrap();
-        member.dir().accept_loss(true).unwrap();
+        member.dir().accept_loss(true, None).unwrap();
         assert_eq!(member.open(), (Condition::Survivor, kept));
     }
 }
@@ -587,7 +587,7 @@ fn a_crash_during_a_recovery_never_hides_the_loss() {
         let member = with_own_log();
         member.remove_log(1);
         member.disk.fail(operations, Fault::PowerCut);
-        if member.dir().accept_loss(true).is_ok() {
+        if member.dir().accept_loss(true, None).is_ok() {
             assert!(member.state().alert().unwrap().starts_with("Recovery order pending"));
             break;
         }

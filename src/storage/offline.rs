@@ -1,6 +1,6 @@
 //! What commands do with data files. No running server executes this code.
 
-mod accept_loss;
+pub(super) mod accept_loss;
 pub(crate) mod deletion;
 pub(crate) mod point_in_time;
 pub(crate) mod restore;

@@ -4,6 +4,7 @@
 //! Survey   -> plan::before_replay -> steps, and a Verdict: replay, refuse or resync
 //! Replayed -> plan::repairs       -> steps that repair what a crash has left
 //! Settled  -> plan::after_replay  -> steps that update the state files, and what to start with
+//! Salvaged -> plan::accept_loss   -> steps with which `recover` ends, in place of the previous row
 //! ```
 //!
 //! Invariants: damage is recorded in `memberState` before the member talks to a peer, and the logs
@@ -24,14 +25,17 @@ use self::obstacle::{Checked, Obstacle};
 use self::plan::{Plan, Verdict};
 use self::purpose::Purpose;
 pub(crate) use self::purpose::Start;
-use self::survey::{Settled, Survey};
+use self::survey::{Contents, Salvaged, Settled, Survey};
 use super::data_dir::DataDir;
+use super::disk::Disk;
 use super::epoch::Epochs;
 use super::error::Result;
+use super::layout::Layout;
 use super::recovery::{self, Recovered};
 use super::state::last_log::Mismatch;
 use super::state::member_state::MemberState;
 use super::state::watermark::Watermark;
+use crate::config::QuorumConfig;
 use crate::wire::session_key::SessionKey;
 
 /// What a server starts with.
@@ -41,6 +45,11 @@ pub(crate) struct Opened {
     pub epochs: Epochs,
     pub state: MemberState,
     pub session_key: Option<SessionKey>,
+}
+
+/// Whether a server has left a transaction or an epoch in these directories. Changes nothing.
+pub(crate) fn has_data(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    Contents::read(disk, layout).map(|contents| contents.has_data())
 }
 
 impl DataDir<'_> {
@@ -99,6 +108,18 @@ impl DataDir<'_> {
             Some(obstacle) => Err(obstacle.into_error(self.layout)),
             None => Ok((known.mismatch, known.watermark)),
         }
+    }
+
+    /// Makes the salvaged tree the server's data, and sets damaged files aside. `membership` is
+    /// recorded as the committed configuration.
+    pub(crate) fn accept_loss(
+        &self,
+        is_member: bool,
+        membership: Option<&QuorumConfig>,
+    ) -> Result<()> {
+        let salvaged = Salvaged::take(self, self.salvage()?)?;
+        let steps = plan::accept_loss(salvaged, self.layout, is_member, membership);
+        execute::run(self, steps).map(drop)
     }
 
     /// If another program has moved on, leaves the directory as if only that program had used it.

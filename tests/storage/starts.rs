@@ -7,6 +7,7 @@
 //! `STARTS_RECORD=1` rewrites the record.
 
 mod directories;
+mod recover;
 
 use std::cell::RefCell;
 use std::fmt::Write;
@@ -51,7 +52,7 @@ fn perform(action: Action, directory: &Directory, disk: &MemDisk) -> Result<Stri
             let (tree, ..) = boot::recover_with(&settings, false)?;
             return Ok(format!("ok {:#x}", tree.last_zxid()));
         }
-        Action::Recover => return boot::accept_loss(&settings, true).map(|()| "ok".into()),
+        Action::Recover => return boot::accept_loss(&settings, true, None).map(|()| "ok".into()),
         Action::Trusting => {
             settings.recovery.trust_empty = true;
             settings.recovery.create_db = false;
@@ -166,6 +167,27 @@ fn essence(verdict: &str) -> Vec<&str> {
     verdict.split(' ').filter(is_kept).collect()
 }
 
+/// Cuts the power at each of the `writes` of `run`. Returns a description and the disk for each
+/// distinct outcome of each crash.
+fn crashes(before: &MemDisk, writes: u64, run: impl Fn(&MemDisk)) -> Vec<(String, MemDisk)> {
+    let mut crashes = Vec::new();
+    for nth in 1..=writes {
+        let interrupted = before.copy();
+        interrupted.fail(nth, Fault::PowerCut);
+        run(&interrupted);
+        let mut seen = Vec::new();
+        for unsynced in [Unsynced::Lost, Unsynced::Kept, Unsynced::Some(nth)] {
+            let disk = interrupted.copy();
+            disk.crash(unsynced);
+            if !seen.contains(&disk.files()) {
+                seen.push(disk.files());
+                crashes.push((format!("write {nth}, {unsynced:?}"), disk));
+            }
+        }
+    }
+    crashes
+}
+
 /// Describes each crash during a start after which the next start has another verdict.
 fn crash_at_each_write(directory: &Directory, changes: &[Change], action: Action) -> Vec<String> {
     let verdict = |disk: &MemDisk| perform(action, directory, disk).unwrap_or("refused".into());
@@ -173,24 +195,11 @@ fn crash_at_each_write(directory: &Directory, changes: &[Change], action: Action
     let uninterrupted = before.copy();
     let expected = verdict(&uninterrupted);
     let mut failures = Vec::new();
-    for nth in 1..=uninterrupted.ops() {
-        let interrupted = before.copy();
-        interrupted.fail(nth, Fault::PowerCut);
-        verdict(&interrupted);
-        let mut seen = Vec::new();
-        for unsynced in [Unsynced::Lost, Unsynced::Kept, Unsynced::Some(nth)] {
-            let disk = interrupted.copy();
-            disk.crash(unsynced);
-            if seen.contains(&disk.files()) {
-                continue;
-            }
-            seen.push(disk.files());
-            let found = verdict(&disk);
-            if essence(&found) != essence(&expected) {
-                let case = format!("{} {action:?} {changes:?}", directory.name);
-                failures
-                    .push(format!("{case}, write {nth}, {unsynced:?}: {found}, not {expected}"));
-            }
+    for (crash, disk) in crashes(&before, uninterrupted.ops(), |disk| _ = verdict(disk)) {
+        let found = verdict(&disk);
+        if essence(&found) != essence(&expected) {
+            let case = format!("{} {action:?} {changes:?}", directory.name);
+            failures.push(format!("{case}, {crash}: {found}, not {expected}"));
         }
     }
     failures

@@ -1,20 +1,17 @@
-//! Accepts data loss at the operator's request: keeps the longest consistent prefix of the history.
-//! Transactions after a gap are not applied, because the result would be a tree that never existed.
+//! Finds what remains if the operator accepts data loss: the longest consistent prefix of the
+//! history. Transactions after a gap are not applied, because the result would be a tree that never
+//! existed. `startup/plan/accept_loss.rs` makes that prefix the server's data.
 
 use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
 use crate::storage::error::{Result, StorageError};
 use crate::storage::log_reader::{LogCursor, files_after, log_files};
 use crate::storage::recovery::is_first;
-use crate::storage::snap_store::SnapshotFile;
-use crate::storage::state::epoch_floor;
+use crate::storage::snap_store::{self, SnapshotFile};
 use crate::storage::state::last_log::Mismatch;
-use crate::storage::state::member_state::Scope;
-use crate::storage::state::watermark::{self, Watermark};
-use crate::storage::{epoch, layout, set_aside, snap_store};
+use crate::storage::state::watermark::Watermark;
 use crate::tree::DataTree;
-use crate::wire::data_report::Condition;
-use crate::wire::{Reader, Record, TxnRecord, counter_of, epoch_of, epoch_start};
+use crate::wire::{Reader, Record, TxnRecord, counter_of};
 
 /// The data that can be kept.
 pub(crate) struct Salvage {
@@ -139,48 +136,5 @@ impl DataDir<'_> {
             logs = &logs[1..];
         }
         Ok(LogCursor::over(logs, Some(zxid)))
-    }
-
-    /// Makes the salvaged tree the server's data, and sets damaged files aside. A crash leaves the
-    /// directory marked as damaged, and the command can be repeated.
-    pub(crate) fn accept_loss(&self, is_member: bool) -> Result<()> {
-        let disk = self.disk;
-        let layout = self.layout;
-        let dir = self.layout.snap_dir();
-        let Salvage { mut tree, damage } = self.salvage()?;
-        let known = self.highest_epoch()?.max(epoch_of(tree.last_zxid()));
-        let mut state = self.state_during_replacement(known)?;
-        state.save(disk, layout)?;
-        if !is_member {
-            // No election will move the zxids past those that clients have seen. Intact files may
-            // be a restored backup.
-            let epoch = epoch_floor::after_rollback(disk, layout, known);
-            epoch_floor::record(disk, layout, epoch);
-            tree.set_last_zxid(epoch_start(epoch));
-        }
-        if damage.is_some() || !is_member {
-            set_aside::replace(disk, layout, &tree.freeze(), self.options.snapshot)?;
-        }
-        layout::remove_if_present(disk, &dir.join(watermark::FILE_NAME))?;
-        state.condition = Condition::Intact;
-        state.scope = None;
-        state.committed.clear();
-        state.foreign_epoch = 0;
-        // A standalone server with epoch files was a member, and may become one again.
-        if is_member || self.readable_epoch(epoch::ACCEPTED) > 0 {
-            let current = epoch_of(tree.last_zxid());
-            // It claims only the epoch of its data, so a peer with more data wins the election.
-            epoch::write(disk, &dir, epoch::ACCEPTED, known.max(current))?;
-            epoch::write(disk, &dir, epoch::CURRENT, current)?;
-        }
-        if is_member {
-            state.condition = Condition::Survivor;
-            // A half-written snapshot can have a later zxid than the history.
-            let snapshots = snap_store::snapshots(disk, &dir)?;
-            let zxid = snapshots.iter().map(|file| file.zxid).fold(tree.last_zxid(), i64::max);
-            state.scope = Some(Scope { epoch: known, zxid });
-            state.epoch_floor = epoch_floor::after_rollback(disk, layout, known);
-        }
-        state.save(disk, layout)
     }
 }

@@ -529,7 +529,7 @@ fn a_recovery_does_not_discard_a_log_that_it_may_not_read() {
 #[test]
 fn a_former_member_that_is_recovered_as_a_standalone_server_can_become_a_member_again() {
     let disk = disk();
-    with_data_dir(&disk, |it| it.accept_loss(false)).unwrap();
+    with_data_dir(&disk, |it| it.accept_loss(false, None)).unwrap();
     let (recovered, epochs, _) = with_data_dir(&disk, |it| it.open_member(true)).unwrap();
     assert_eq!((created(&recovered.tree), epochs.current), (6, 2 + (1 << 16)));
 }

@@ -9,10 +9,10 @@ use crate::storage::disk::{self, Disk};
 use crate::storage::error::{Result, StorageError};
 use crate::storage::log_reader::END_OF_RECORD;
 use crate::storage::snap_store::{self, SnapshotFile};
-use crate::storage::state::{last_log, session_key, standalone_run};
-use crate::storage::{layout, set_aside, txnlog};
+use crate::storage::state::{epoch_floor, last_log, session_key, standalone_run};
+use crate::storage::{epoch, layout, set_aside, txnlog};
 
-/// Stops at the first error. Returns the snapshot that a step has written.
+/// Stops at the first error. Returns the snapshot of [`Step::SaveFirstSnapshot`].
 pub(super) fn run(dir: &DataDir<'_>, steps: Vec<Step>) -> Result<Option<SnapshotFile>> {
     let DataDir { disk, layout, options, .. } = *dir;
     let mut snapshot = None;
@@ -22,6 +22,9 @@ pub(super) fn run(dir: &DataDir<'_>, steps: Vec<Step>) -> Result<Option<Snapshot
             Step::CloseToOthers => set_aside::close_to_others(disk, layout),
             Step::FinishSetAside => _ = set_aside::finish(disk, layout)?,
             Step::CancelSetAside => set_aside::cancel(disk, layout)?,
+            Step::ReplaceHistory(tree) => {
+                set_aside::replace(disk, layout, &tree, options.snapshot)?;
+            }
             Step::Remove(path) => layout::remove_if_present(disk, &path)?,
             Step::SaveState(state) => state.save(disk, layout)?,
             Step::RefreshState(state, watermark) => {
@@ -32,6 +35,8 @@ pub(super) fn run(dir: &DataDir<'_>, steps: Vec<Step>) -> Result<Option<Snapshot
             Step::RecordAbsentLog => last_log::record_absent(disk, layout)?,
             Step::LastLog(update) => update.execute(disk)?,
             Step::Epoch(update) => update.execute(disk, &layout.snap_dir())?,
+            Step::WriteEpoch(name, value) => epoch::write(disk, &layout.snap_dir(), name, value)?,
+            Step::RecordEpochFloor(floor) => epoch_floor::record(disk, layout, floor),
             Step::RecordStandaloneStart(zxid) => standalone_run::record_start(disk, layout, zxid),
             Step::DiscardSessionKey => session_key::discard_outdated(disk, layout),
             Step::RepairSnapshotEnd(file) => snap_store::mend_end(disk, &file),

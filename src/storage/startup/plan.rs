@@ -1,14 +1,16 @@
-//! Every decision of startup. Pure: a plan gets what a survey has read, but no disk.
+//! Decides what startup and `recover` write. Pure: a plan gets what a survey has read, but no disk.
 //!
 //! A plan assumes that its steps succeed, and never reads back what they write. A dry run, which
 //! discards writes, therefore gets the same verdict as a start.
 
+mod accept_loss;
 mod after_replay;
 mod draft;
 mod history;
 mod invariants;
 mod repairs;
 
+pub(super) use self::accept_loss::accept_loss;
 pub(super) use self::after_replay::after_replay;
 use self::draft::Draft;
 pub(super) use self::draft::Known;

@@ -17,6 +17,8 @@ pub(super) enum Step {
     CloseToOthers,
     FinishSetAside,
     CancelSetAside,
+    /// Sets all logs and snapshots aside, and leaves a snapshot of this tree.
+    ReplaceHistory(Box<FrozenTree>),
     /// Removes a file if it exists.
     Remove(PathBuf),
     SaveState(MemberState),
@@ -29,6 +31,10 @@ pub(super) enum Step {
     RecordAbsentLog,
     LastLog(last_log::Update),
     Epoch(epoch::Update),
+    /// Replaces the epoch file of this name.
+    WriteEpoch(&'static str, i64),
+    /// Raises `epochFloor` to this epoch. A failure is only logged.
+    RecordEpochFloor(i64),
     /// Writes this zxid to `standaloneAfter`, without a sync. A failure is only logged.
     RecordStandaloneStart(i64),
     /// A failure is only logged.

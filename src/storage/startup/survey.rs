@@ -5,9 +5,11 @@ use std::io::ErrorKind;
 use super::purpose::{Purpose, Start};
 use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
+use crate::storage::disk::Disk;
 use crate::storage::epoch::{self, ACCEPTED, CURRENT, EpochFiles};
 use crate::storage::error::Result;
 use crate::storage::layout::Layout;
+use crate::storage::offline::accept_loss::Salvage;
 use crate::storage::recovery::{self, Recovered, RecoveryStats};
 use crate::storage::set_aside;
 use crate::storage::state::last_log::{self, LogId, Mismatch, Records, Truncation};
@@ -17,11 +19,39 @@ use crate::storage::state::session_key::KeyFiles;
 use crate::storage::state::watermark::{self, Watermark};
 use crate::storage::state::{epoch_floor, standalone_run};
 use crate::wire::data_report::Condition;
+use crate::wire::epoch_of;
 use crate::wire::session_key::SessionKey;
 
 /// The files whose existence matters.
 const NAMES: [&str; 5] =
     [member_state::FILE_NAME, watermark::FILE_NAME, CURRENT, ACCEPTED, last_log::FILE_NAME];
+
+/// The part of a survey that needs no replay, and accepts missing directories.
+pub(super) struct Contents {
+    footprint: Footprint,
+    /// A subset of [`NAMES`].
+    present: Vec<&'static str>,
+}
+
+impl Contents {
+    pub fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
+        let is_missing = |name: &str| {
+            disk.open(&layout.snap_dir().join(name)).is_err_and(|e| e.kind() == ErrorKind::NotFound)
+        };
+        Ok(Self {
+            footprint: Footprint::read(disk, layout)?,
+            present: NAMES.into_iter().filter(|name| !is_missing(name)).collect(),
+        })
+    }
+
+    /// Whether there is a transaction or an epoch. A standalone server that has had no client
+    /// leaves only the snapshot of zxid 0.
+    pub fn has_data(&self) -> bool {
+        self.footprint.newest_log.is_some()
+            || self.footprint.newest_snapshot > Some(0)
+            || [CURRENT, ACCEPTED].iter().any(|name| self.present.contains(name))
+    }
+}
 
 /// The directories before the replay. An error counts only if a rule needs that file.
 pub(super) struct Survey {
@@ -69,7 +99,7 @@ pub(super) enum AbsentLog {
 impl Survey {
     pub fn take(dir: &DataDir<'_>, purpose: Purpose) -> Result<Self> {
         let DataDir { disk, layout, options, clock } = *dir;
-        let footprint = Footprint::read(disk, layout)?;
+        let Contents { footprint, present } = Contents::read(disk, layout)?;
         let (state, watermark) = (MemberState::read(disk, layout), Watermark::load(disk, layout));
         let takes_key = matches!(purpose, Purpose::Start(start) if start.takes_session_key);
         let key = takes_key.then(|| KeyFiles::read(disk, layout)).flatten();
@@ -80,14 +110,11 @@ impl Survey {
             key: key.as_ref(),
         };
         let other_program = OtherProgram::infer(&footprint, &own_files);
-        let is_missing = |name: &str| {
-            disk.open(&layout.snap_dir().join(name)).is_err_and(|e| e.kind() == ErrorKind::NotFound)
-        };
         let epoch = |name| epoch::read_valid(disk, &layout.snap_dir(), name);
         let mut survey = Self {
             layout: layout.clone(),
             trust_empty: options.trust_empty,
-            present: NAMES.into_iter().filter(|name| !is_missing(name)).collect(),
+            present,
             footprint,
             other_program,
             has_pending_set_aside: set_aside::is_pending(disk, layout)?,
@@ -194,6 +221,31 @@ impl Settled {
                 has_standalone_writes: was_standalone()
                     && !standalone_run::has_only_read(disk, layout, last_zxid),
             }),
+        })
+    }
+}
+
+/// What `ironkeeper recover` can keep, and the files as its replay has left them.
+pub(super) struct Salvaged {
+    pub salvage: Salvage,
+    pub footprint: Footprint,
+    /// The highest epoch that the salvaged tree or any file mentions.
+    pub highest_epoch: i64,
+    /// The content of `epochFloor`, or 0.
+    pub recorded_floor: i64,
+    /// The member state until the command has finished.
+    pub interim_state: MemberState,
+}
+
+impl Salvaged {
+    pub fn take(dir: &DataDir<'_>, salvage: Salvage) -> Result<Self> {
+        let highest_epoch = dir.highest_epoch()?.max(epoch_of(salvage.tree.last_zxid()));
+        Ok(Self {
+            salvage,
+            footprint: Footprint::read(dir.disk, dir.layout)?,
+            highest_epoch,
+            recorded_floor: epoch_floor::recorded(dir.disk, dir.layout),
+            interim_state: dir.state_during_replacement(highest_epoch)?,
         })
     }
 }

@@ -187,7 +187,7 @@ impl Host {
     }
 
     fn recover(&mut self) -> &mut Self {
-        boot::accept_loss(&settings(&self.disk, &self.layout), true).unwrap();
+        boot::accept_loss(&settings(&self.disk, &self.layout), true, None).unwrap();
         self
     }
 

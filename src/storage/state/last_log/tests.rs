@@ -197,10 +197,10 @@ fn an_interrupted_recovery_never_replays_a_foreign_log() {
     };
     crash_at_each_step(
         foreign,
-        |it| it.dir().accept_loss(false),
+        |it| it.dir().accept_loss(false, None),
         |server| {
             assert_ne!(server.dir().salvage().unwrap().tree.last_zxid(), 2);
-            server.dir().accept_loss(false).unwrap();
+            server.dir().accept_loss(false, None).unwrap();
             server.run().unwrap();
         },
     );

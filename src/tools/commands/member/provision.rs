@@ -9,7 +9,7 @@ use crate::config::launch::CommandLine;
 use crate::config::{self, Address, Config, ConfigError, QuorumConfig, load};
 use crate::server::boot;
 use crate::server::preflight::{self, AddressWarning, election_addresses};
-use crate::storage::{epoch, layout};
+use crate::storage::{Layout, RealDisk, StorageError, startup};
 use crate::tools::host::{data_dirs, owner, processes};
 use crate::tools::operations::members::refusal::HostRefusal;
 use crate::tools::operations::members::template::Template;
@@ -121,8 +121,9 @@ impl Provision {
         let old = directories(&installed.config);
         let mut dirs = [directories(&self.config), old.clone()].concat();
         dirs.retain(|dir| !(installed.is_joining && old.contains(dir)));
-        let Some(dir) = find_data(dirs)? else { return Ok(()) };
-        let config = if old.contains(&dir) { &installed.config } else { &self.config };
+        let Some(found) = find_data(dirs)? else { return Ok(()) };
+        let config = if old.contains(&found.data_dir) { &installed.config } else { &self.config };
+        let dir = found.snap_dir();
         Err(match self.possible_owner(&config.data_dir) {
             Some(id) => HostRefusal::HasDataOfMember { dir, id }.into(),
             None => HostRefusal::HasData(dir).into(),
@@ -218,27 +219,22 @@ fn load_config(
     Ok(config)
 }
 
+/// The parents of the `version-2` directories.
 fn directories(config: &Config) -> Vec<PathBuf> {
-    let layout = boot::storage_settings(config).layout;
-    let is_set = !config.data_dir.as_os_str().is_empty();
-    if is_set { vec![layout.snap_dir(), layout.log_dir()] } else { Vec::new() }
+    let Layout { data_dir, data_log_dir } = Layout::of(config);
+    if data_dir.as_os_str().is_empty() { Vec::new() } else { vec![data_dir, data_log_dir] }
 }
 
-/// The first directory with a transaction or an epoch. A standalone server that has had no client
-/// leaves only the snapshot of zxid 0.
-fn find_data(dirs: Vec<PathBuf>) -> Result<Option<PathBuf>> {
-    let is_data = |name: &str| {
-        layout::log_zxid(name).is_some()
-            || layout::snapshot_zxid(name).is_some_and(|zxid| zxid != 0)
-            || [epoch::ACCEPTED, epoch::CURRENT].contains(&name)
+/// The first of `dirs` that has data, as a layout. Each is surveyed for both logs and snapshots,
+/// since an earlier configuration may have used it for either.
+fn find_data(dirs: Vec<PathBuf>) -> Result<Option<Layout>> {
+    let refusal = |error| match error {
+        StorageError::Io { path, source, .. } => Error::refused(about(&path)(source)),
+        error => Error::refused(error),
     };
-    for dir in dirs {
-        let files = match fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            files => files.map_err(about(&dir)).map_err(Error::refused)?,
-        };
-        if files.iter().any(|file| is_data(&file.file_name().to_string_lossy())) {
-            return Ok(Some(dir));
+    for layout in dirs.into_iter().map(|dir| Layout::new(dir, None)) {
+        if startup::has_data(&RealDisk, &layout).map_err(refusal)? {
+            return Ok(Some(layout));
         }
     }
     Ok(None)
