@@ -10,16 +10,22 @@ const PAGE: &str = "conf/docs/reference/alerts.md";
 const INTRODUCTION: &str = "\
 # Alerts
 
-This page is generated from the supplied [Prometheus rules](../../monitoring/alerts.yml). The guide
-[loads them](../guide/monitor.md#set-up-prometheus), and [Monitoring](monitoring.md#alerts) says
-what they require. To use another threshold, write a rule on the metric in the table.
+This page lists the alerts in the supplied [Prometheus rules](../../monitoring/alerts.yml), and is
+generated from those rules. The guide shows how to [load them](../guide/monitor.md#set-up-prometheus).
+If you want another threshold for an alert, write your own rule on the metric in the last column.
+
+The rules and the [Grafana dashboard](../../monitoring/dashboard.json) treat all scrape targets with
+the same `job` label, and the same `namespace` label if there is one, as one ensemble. The name of
+the job must contain \"zookeeper\" or \"ironkeeper\". Scrape the servers at least every 60 s, because
+with longer intervals a brief condition can fire an alert. The dashboard's queries are tested against
+Prometheus, but the dashboard has never been loaded into Grafana.
 ";
 
 /// Each severity, and the start of its section.
 const SEVERITIES: [(&str, &str); 3] = [
-    ("critical", "## Critical\n\nSend these to whoever is on call."),
-    ("warning", "## Warning\n\nThese can wait for working hours."),
-    ("info", "## Info\n\nThese announce routine work."),
+    ("critical", "## Critical\n\nSend the critical alerts to whoever is on call."),
+    ("warning", "## Warning\n\nWarnings can wait for working hours."),
+    ("info", "## Info\n\nInformational alerts announce routine work."),
 ];
 
 /// The values of a rule by key, whatever their nesting.

@@ -59,15 +59,17 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/reference/alerts.md"
     "conf/docs/reference/backup-and-restore.md"
     "conf/docs/reference/commands.md"
-    "conf/docs/reference/configuration-management.md"
     "conf/docs/reference/configuration.md"
     "conf/docs/reference/connecting.md"
+    "conf/docs/reference/data-files.md"
     "conf/docs/reference/differences.md"
     "conf/docs/reference/failover.md"
+    "conf/docs/reference/inspecting.md"
     "conf/docs/reference/installation.md"
     "conf/docs/reference/kubernetes.md"
     "conf/docs/reference/library.md"
     "conf/docs/reference/limits.md"
+    "conf/docs/reference/logging.md"
     "conf/docs/reference/membership.md"
     "conf/docs/reference/metrics.md"
     "conf/docs/reference/migration.md"
@@ -89,7 +91,8 @@ const PAGES: &[(&str, &str)] = files! {
 };
 /// Pages in `docs/reference` that an upgrade deletes. They are listed, because any other file
 /// there may be the operator's.
-const RETIRED_PAGES: &[&str] = &["debian-migration.md", "ensemble-id.md", "removing-java.md"];
+const RETIRED_PAGES: &[&str] =
+    &["configuration-management.md", "debian-migration.md", "ensemble-id.md", "removing-java.md"];
 
 /// The man page and the completions describe `commands`.
 pub fn install(directory: &Path, commands: &[&Subcommand]) -> io::Result<()> {

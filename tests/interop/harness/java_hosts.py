@@ -46,7 +46,7 @@ NAMES = {APACHE: "zkServer.sh", KAFKA: "zookeeper-server-start.sh", PULSAR: "pul
 START = "/opt/java/bin/launch"
 DROP_IN = "/etc/systemd/system/zookeeper.service.d/zz-ironkeeper.conf"
 SAVED = "/opt/ironkeeper/etc/adopted/saved.options"
-STEPS = "conf/docs/reference/configuration-management.md"
+STEPS = "conf/docs/reference/migration.md"
 FORKING = f"Type=forking\nExecStart={START} start\nExecStop={START} stop"
 
 
@@ -194,11 +194,11 @@ class JavaHost:
             text = text.replace("/opt/java", home).replace("\nEND\n", f"\n{lines}END\n")
             return [run(text, check)]
 
-        manual.run_page(STEPS, execute, wanted=lambda heading: heading != "### Roll back")
+        manual.run_page(STEPS, execute, wanted=lambda it: it in ("### Install and check", "### Switch"))
 
     def roll_back_by_hand(self) -> None:
         manual.run_page(
             STEPS,
             lambda text, _, check: [self.machine.run(text, check)],
-            wanted=lambda heading: heading == "### Roll back",
+            wanted=lambda heading: heading == "### Roll back step by step",
         )

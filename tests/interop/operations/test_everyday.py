@@ -72,7 +72,7 @@ def move_log(server, target):
         done = subprocess.run(["bash", "-ec", text], stdout=subprocess.PIPE, text=True, check=check)
         return [done.stdout]
 
-    manual.run_page("conf/docs/reference/recovery.md", execute, wanted=lambda it: it == MOVE_LOG)
+    manual.run_page("conf/docs/reference/data-files.md", execute, wanted=lambda it: it == MOVE_LOG)
     server.config["dataLogDir"] = target
 
 

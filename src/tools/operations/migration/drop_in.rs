@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_proposed_drop_in() {
-        let page = include_str!("../../../../conf/docs/reference/configuration-management.md");
+        let page = include_str!("../../../../conf/docs/reference/migration.md");
         let manual = page.split_once("<<'END'\n").unwrap().1.split_once("END\n").unwrap().0;
         let java = Invocation {
             account: crate::tools::host::owner::Account { uid: 1, gid: 1, groups: Vec::new() },
