@@ -1,5 +1,5 @@
 # Runs 'ironkeeper migrate' on the hosts of the group "zookeeper": first a dry run everywhere, then
-# one host at a time, the leader last. reference/configuration-management.md describes the variables.
+# one host at a time, the leader last. reference/migration.md#migrate-with-ansible describes the variables.
 - name: Check every host
   hosts: zookeeper
   become: true
