@@ -1,6 +1,7 @@
 """Draws the README's chart, as SVG, from the tables of the benchmark pages."""
 
 import re
+from decimal import Decimal
 from html import escape
 from typing import NamedTuple
 
@@ -8,8 +9,8 @@ from results import TITLES, Tables, medians, rounded
 
 WIDTH, MARGIN, GUTTER = 840, 20, 32
 PANEL_WIDTH = (WIDTH - 2 * MARGIN - GUTTER) // 2
-# Within a panel: the space for a server's name before its bar, and for the figure after it.
-NAME_WIDTH, FIGURE_WIDTH = 88, 68
+# Within a panel: the space for the name before a bar, and for the figure after it.
+NAME_WIDTH, FIGURE_WIDTH = 96, 68
 HEADING_HEIGHT, ROW_HEIGHT, BAR_HEIGHT, LINE_HEIGHT = 46, 24, 17, 18
 # The chart has its own background, because the browser's color scheme can differ from the page's.
 STYLE = """\
@@ -28,69 +29,120 @@ text { font: 13px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill:
 }"""
 
 
-class Panel(NamedTuple):
-    """A bar for each kind of server, from one row of a table. The longest bar fills the panel."""
+# The write ceiling of ensembles that ran at the same time: the lower result of two sets of runs.
+# The chart has it in place of the published table "ceiling", whose ensembles took turns.
+SIMULTANEOUS_CEILING = """\
+| | ratio |
+|---|---:|
+| 200 waiting clients: ops/s | 0.86 |
+| 3,000 waiting clients: ops/s | 0.93 |
+| 16 pipelining clients: ops/s | 1.16 |
+"""
+# The name of each bar, and its row in the table.
+TWO_CORE_LOADS = {
+    "1 client": "1 waiting client writes",
+    "200 clients": "200 waiting clients write",
+    "Pipelining": "16 pipelining clients write",
+}
+MANY_CORE_LOADS = {
+    "200 clients": "200 waiting clients: ops/s",
+    "3,000 clients": "3,000 waiting clients: ops/s",
+    "Pipelining": "16 pipelining clients: ops/s",
+}
 
+
+class Bar(NamedTuple):
+    name: str
+    value: Decimal
+    is_ours: bool
+
+
+class Panel(NamedTuple):
     title: str
     conditions: str
-    table: str
-    row: str
-    kinds: tuple[str, ...] = ("java", "ours")
+    bars: list[Bar]
     unit: str = ""
-    divisor: int = 1
+    # The value that fills the panel. By default, that of the longest bar.
+    scale: Decimal | None = None
 
 
-def throughput(title: str, row: str) -> Panel:
-    return Panel(title, "Three servers, 100-byte values. Higher is better", "three-servers", row)
+def by_server(table: str, row: str, kinds: tuple[str, ...] = ("java", "ours")) -> list[Bar]:
+    values = medians(table, row, [TITLES[kind] for kind in kinds])
+    return [Bar(TITLES[kind], it, kind == "ours") for kind, it in zip(kinds, values, strict=True)]
 
 
-def outage(title: str, failure: str) -> Panel:
-    conditions = "Three servers, clients on the followers. Lower is better"
+def by_load(table: str, loads: dict[str, str], column: str) -> list[Bar]:
+    """Java's rate as 1, and IronKeeper's multiple of it under each load."""
+    ours = [Bar(name, medians(table, row, [column])[0], True) for name, row in loads.items()]
+    return [Bar(TITLES["java"], Decimal(1), False), *ours]
+
+
+def writes(tables: Tables) -> tuple[Panel, Panel]:
+    """Both panels have one scale, so that their bars can be compared."""
+    two = by_load(tables["three-servers"], TWO_CORE_LOADS, "multiple of Java")
+    many = by_load(SIMULTANEOUS_CEILING, MANY_CORE_LOADS, "ratio")
+    conditions = "IronKeeper relative to Java, 3 servers. Higher is better"
+    scale = max(bar.value for bar in two + many)
+    return (
+        Panel("Write rate on two shared cores", conditions, two, "x", scale),
+        Panel("Write rate on many imitated cores", conditions, many, "x", scale),
+    )
+
+
+def reads(tables: Tables) -> Panel:
+    bars = by_server(tables["three-servers"], "200 waiting clients read")
+    conditions = "Three servers, 200 clients. Higher is better"
+    return Panel("Reads per second on two shared cores", conditions, bars)
+
+
+def memory(tables: Tables) -> Panel:
+    bars = by_server(tables["recipes-and-starts"], "RSS after that start, MB")
+    conditions = "One server, Java with -Xmx1000m. Lower is better"
+    return Panel("Memory (RSS) with a million znodes", conditions, bars, " MB")
+
+
+def outage(tables: Tables, title: str, failure: str) -> Panel:
     row, kinds = f"leader {failure}: write outage, ms", ("java", "tuned", "etcd", "ours")
-    return Panel(title, conditions, "leader-failures", row, kinds, unit=" s", divisor=1000)
+    milliseconds = by_server(tables["leader-failures"], row, kinds)
+    names = {TITLES["etcd"]: etcd_release(tables)}
+    bars = [Bar(names.get(it.name, it.name), it.value / 1000, it.is_ours) for it in milliseconds]
+    return Panel(title, "Three servers, clients on the followers. Lower is better", bars, " s")
 
 
-MEMORY = Panel(
-    "Memory (RSS) with a million 100-byte znodes",
-    "One server, Java with -Xmx1000m. Lower is better",
-    "recipes-and-starts",
-    "RSS after that start, MB",
-    unit=" MB",
-)
-# Each pair is side by side.
-PANELS = [
-    (
-        throughput("Writes per second, 1 client", "1 waiting client writes"),
-        throughput("Writes per second, 200 clients", "200 waiting clients write"),
-    ),
-    (throughput("Reads per second, 200 clients", "200 waiting clients read"), MEMORY),
-    (
-        outage("Write outage when the leader freezes", "frozen"),
-        outage("Write outage when the leader is killed", "killed"),
-    ),
-]
+def etcd_release(tables: Tables) -> str:
+    """A table that was measured separately names its own releases, which take precedence."""
+    stamps = tables["leader-failures"] + tables["release-and-machine"]
+    if not (found := re.search(r"etcd\s+(\d+(?:\.\d+)+)", stamps)):
+        raise ValueError("the benchmark page names no version of etcd")
+    return f"etcd {found[1]}"
+
+
+def panels(tables: Tables) -> list[tuple[Panel, Panel]]:
+    """Each pair is side by side."""
+    frozen = outage(tables, "Write outage when the leader freezes", "frozen")
+    killed = outage(tables, "Write outage when the leader is killed", "killed")
+    return [(frozen, killed), writes(tables), (reads(tables), memory(tables))]
 
 
 def text(x: int, y: int, content: str, style: str = "") -> str:
     attribute = f' class="{style}"' if style else ""
-    return f'<text x="{x}" y="{y}"{attribute}>{escape(content)}</text>'
+    return f'<text x="{x}" y="{y}"{attribute}>{escape(content, quote=False)}</text>'
 
 
-def panel_elements(panel: Panel, tables: Tables, left: int, top: int) -> list[str]:
-    names = [TITLES[kind] for kind in panel.kinds]
-    values = [it / panel.divisor for it in medians(tables[panel.table], panel.row, names)]
+def panel_elements(panel: Panel, left: int, top: int) -> list[str]:
     elements = [
         text(left, top + 15, panel.title, "title"),
         text(left, top + 15 + LINE_HEIGHT, panel.conditions, "note"),
     ]
+    scale = panel.scale or max(bar.value for bar in panel.bars)
     x, y = left + NAME_WIDTH, top + HEADING_HEIGHT
-    for kind, name, value in zip(panel.kinds, names, values, strict=True):
-        width = max(1, round((PANEL_WIDTH - NAME_WIDTH - FIGURE_WIDTH) * value / max(values)))
-        style, baseline = "ours" if kind == "ours" else "other", y + BAR_HEIGHT - 4
+    for bar in panel.bars:
+        width = max(1, round((PANEL_WIDTH - NAME_WIDTH - FIGURE_WIDTH) * bar.value / scale))
+        style, baseline = "ours" if bar.is_ours else "other", y + BAR_HEIGHT - 4
         elements += [
-            text(left, baseline, name),
+            text(left, baseline, bar.name),
             f'<rect x="{x}" y="{y}" width="{width}" height="{BAR_HEIGHT}" class="{style}"/>',
-            text(x + width + 6, baseline, rounded(value) + panel.unit),
+            text(x + width + 6, baseline, rounded(bar.value) + panel.unit),
         ]
         y += ROW_HEIGHT
     return elements
@@ -103,18 +155,19 @@ def footer(stamp: str) -> list[str]:
         raise ValueError(f"no release, cores or sync time in: {stamp}")
     release, cores, sync = found.groups()
     return [
-        f"{release}. The figures are medians. Each client waits for its reply.",
+        f"{release}. Medians, with 100-byte values. Clients wait for each reply, or pipeline.",
         f"All servers and clients share one machine with {cores}, and a disk that syncs in {sync}.",
+        "Many cores are imitated with a CPU quota for each thread. Trust those rates to about 20%.",
         "Tuned Java detects a failure in 400 ms. All others, including etcd, have default timing.",
     ]
 
 
 def svg(tables: Tables) -> str:
     elements, top = [], MARGIN
-    for pair in PANELS:
+    for pair in panels(tables):
         for column, panel in enumerate(pair):
-            elements += panel_elements(panel, tables, MARGIN + column * (PANEL_WIDTH + GUTTER), top)
-        top += HEADING_HEIGHT + ROW_HEIGHT * max(len(panel.kinds) for panel in pair) + MARGIN
+            elements += panel_elements(panel, MARGIN + column * (PANEL_WIDTH + GUTTER), top)
+        top += HEADING_HEIGHT + ROW_HEIGHT * max(len(panel.bars) for panel in pair) + MARGIN
     for line in footer(tables["release-and-machine"]):
         elements.append(text(MARGIN, top + 10, line, "note"))
         top += LINE_HEIGHT
