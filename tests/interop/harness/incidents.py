@@ -53,6 +53,7 @@ until ironkeeper get {path}; do sleep 0.2; done
 """
 # The runbook's search for an expiry cannot serve as the wait: an earlier shell's may satisfy it.
 FREEZE = "kill -STOP $!; while ironkeeper get /frozen; do sleep 0.2; done"
+KILL = "kill -KILL $!"
 # The holder sorts after the client that waits.
 CONTENDERS = ("z-0000000000", "a-0000000001")
 TLS_SHELL = "-server zoo1:2281 -client-configuration client.cfg"
@@ -60,6 +61,7 @@ TLS_SHELL = "-server zoo1:2281 -client-configuration client.cfg"
 
 def incidents(shell_options: str) -> dict[str, tuple[str, list[str]]]:
     frozen = HOLDER.format(path="/frozen", options=f"{shell_options} -timeout 4000") + FREEZE
+    killed = HOLDER.format(path="/worker-1", options=f"{shell_options} -timeout 40000") + KILL
     lock = "ironkeeper put /lock < /dev/null" + "".join(
         HOLDER.format(path=f"/lock/{name}", options=shell_options) for name in CONTENDERS
     )
@@ -73,6 +75,7 @@ def incidents(shell_options: str) -> dict[str, tuple[str, list[str]]]:
         "## A znode was deleted or overwritten": (DELETE, ["zoo1"]),
         "## Sessions expire": (frozen, ["zoo1"]),
         "## A lock is not released": (lock, ["zoo1"]),
+        "## An ephemeral znode outlives its process": (killed, ["zoo1"]),
     }
 
 
@@ -89,6 +92,7 @@ class Reader:
         ("ZXID", r"zxid (0x\w+) .* setData /shop/language", str),
         ("SESSION_ID", r"session (0x\w+) closeSession - \(session expired", str),
         ("SESSION_ID", r"(0x\w+) +/lock/.*0000000000$", str),
+        ("SESSION_ID", r"^ephemeralOwner = (0x\w+)", str),
     )
 
     def __init__(

@@ -1,7 +1,8 @@
 """Runs the commands in a page of the manual and checks their output.
 
 A `sh` block names the hosts to run it on (`sh on zoo1 zoo2`). A `text` block after it holds the
-expected output. With `text soon`, the commands are retried until the output matches.
+expected output. With `text soon`, the commands are retried until the output matches. A `python` or
+`java` block is saved on its hosts, as the file that the comment in its first line names.
 """
 
 import itertools
@@ -41,18 +42,26 @@ def run_page(page, execute, before=None, wanted=lambda _: True):
             continue
         if heading in (before or {}):
             execute(substitute(before[heading][0]), before[heading][1], True)
-        elif kind in ("sh", "properties"):
+        elif kind in ("sh", "properties", "python", "java"):
             hosts = info.removeprefix("on ").split()
             assert hosts, f"{page}: this block names no host:\n{text}"
             print(f"--- {page}, {info}:\n{text}")
-            text = SETTINGS.format(text) if kind == "properties" else text
             run_and_check(
                 execute,
-                substitute(text),
+                substitute(commands_for(kind, text)),
                 hosts,
                 expected if next_kind == "text" else "",
                 next_info == "soon",
             )
+
+
+def commands_for(kind: str, block: str) -> str:
+    if kind == "sh":
+        return block
+    if kind == "properties":
+        return SETTINGS.format(block)
+    _, file = block.splitlines()[0].split()
+    return f"cat > {file} <<'END'\n{block}END\n"
 
 
 def substitute(text):
