@@ -12,6 +12,7 @@ use crate::admin::json::Json;
 use crate::admin::protection::{self, Need};
 use crate::admin::words::NOT_SERVING;
 use crate::base::whitespace::JavaTrim;
+use crate::config::Config;
 use crate::net::Serving;
 use crate::pipeline::audit::OperatorAction;
 use crate::wire::Id;
@@ -125,6 +126,7 @@ impl<S> Command<S> {
     }
 
     /// Like [`Self::privileged`], for a command that a backup needs, and that changes no znode.
+    /// Of the audited commands, the backup account may run only these.
     pub const fn for_backups(names: &'static [&'static str], method: Method, run: Run<S>) -> Self {
         Self::new(names, method, Action::Privileged(run, Need::Copy)).changing_state()
     }
@@ -191,14 +193,7 @@ impl<S> Command<S> {
         if let Err(denied) = authorized {
             log::warn!("Rejected AdminServer command {alias} from {}: {denied}", request.peer);
             let mut fields = vec![("command", alias.into()), ("error", denied.to_string().into())];
-            if denied != Denied::OtherSite && protection::has_only_sasl_superuser(&context.config) {
-                fields.push(("remedy", protection::SASL_SUPERUSER.into()));
-            } else if matches!(denied, Denied::LockedOut(_)) {
-                let remedy = format!("{denied}. To log in, pass --user and --password-file");
-                fields.push(("remedy", remedy.into()));
-            } else if matches!(denied, Denied::NoClientPort(_) | Denied::ForeignHostname(_)) {
-                fields.push(("remedy", denied.to_string().into()));
-            }
+            fields.extend(self.remedy(&context.config, &denied).map(|it| ("remedy", it.into())));
             let body = Json::object(fields).to_string();
             let mut response = Response::text(denied.status(), "application/json", body);
             response.headers.extend(denied.accepted_at().map(|ip| (ACCEPTED_AT, ip.to_string())));
@@ -217,6 +212,26 @@ impl<S> Command<S> {
         })
     }
 
+    /// What operator commands print in place of their guess that the password is wrong.
+    fn remedy(&self, config: &Config, denied: &Denied) -> Option<String> {
+        let has_backup_account = !config.admin_backup_digests.is_empty();
+        let needs_superuser =
+            !(has_backup_account && matches!(self.action, Action::Privileged(_, Need::Copy)));
+        match denied {
+            Denied::OtherSite => None,
+            _ if needs_superuser && protection::has_only_sasl_superuser(config) => {
+                Some(protection::SASL_SUPERUSER.to_owned())
+            }
+            Denied::LockedOut(_) => {
+                Some(format!("{denied}. To log in, pass --user and --password-file"))
+            }
+            Denied::BackupAccount | Denied::NoClientPort(_) | Denied::ForeignHostname(_) => {
+                Some(denied.to_string())
+            }
+            _ => None,
+        }
+    }
+
     /// Sets the caller's identities even if they are not authorized, for the audit record.
     fn authorize(&self, call: &mut Call<'_, '_, '_, S>) -> Result<(), Denied> {
         if self.changes_state && cross_site::is_suspected(&call.context.config, call.request) {
@@ -226,7 +241,12 @@ impl<S> Command<S> {
             Action::Query(_) => {}
             Action::Open(_) => call.ids = access::optional_ids(call.context, call.request),
             Action::Read(_) => call.ids = access::reader_ids(call.context, call.request)?,
-            Action::Audited(_) => call.ids = access::operator_ids(call.context, call.request)?,
+            Action::Audited(_) => {
+                call.ids = access::operator_ids(call.context, call.request)?;
+                if access::is_backup_account(call.context, &call.ids) {
+                    return Err(Denied::BackupAccount);
+                }
+            }
             Action::Privileged(_, need) => {
                 call.ids = access::operator_ids(call.context, call.request)?;
                 access::check(call.context, call.request, &call.ids, need)?;

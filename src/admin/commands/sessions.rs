@@ -55,7 +55,8 @@ struct SessionFacts {
 
 /// The sessions that this server is responsible for: its clients', its local sessions and, unless
 /// it has a leader, all global sessions. `connections` shows the same to anyone, except for the
-/// identities, which therefore need the authorization of a privileged command.
+/// identities, which therefore need the authorization of a privileged command. The backup account
+/// gets them too, because `ironkeeper history` names the user who made a change.
 fn sessions(
     context: &AdminContext,
     request: &Request,
@@ -63,9 +64,10 @@ fn sessions(
 ) -> Result<Listing, NoMemory> {
     rows::reserve_for_sessions(context)?;
     let is_leader = matches!(context.status.role().mode, "leader" | "standalone");
-    let ids = access::operator_ids(context, request);
-    let shows_identities =
-        ids.and_then(|ids| access::check(context, request, &ids, Need::AllPermissions)).is_ok();
+    let shows_identities = access::operator_ids(context, request).is_ok_and(|ids| {
+        access::is_backup_account(context, &ids)
+            || access::check(context, request, &ids, Need::AllPermissions).is_ok()
+    });
     let identities = shows_identities.then(|| context.clients.identities(INSPECT_TIMEOUT));
     let unsent = context.clients.unsent_bytes(INSPECT_TIMEOUT);
     let mut all = BTreeMap::<i64, SessionFacts>::new();

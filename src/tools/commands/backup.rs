@@ -18,12 +18,13 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     summary: "take an incremental backup of a running server",
     forms: &["DIR"],
     examples: &[
-        "ironkeeper backup /backups/zookeeper --follow --server zoo1,zoo2,zoo3 --user super",
+        "ironkeeper backup /backups/zookeeper --follow --server zoo1,zoo2,zoo3 --user backup",
     ],
     description: "\
 Saves a snapshot in DIR, and on later runs the transactions since the previous one.
 Verifies them by replaying them, and prints the restore points that DIR holds.
-Needs the AdminServer of any member. Safe to run from a timer.
+Needs the AdminServer of any member. Safe to run from a timer. Log in with the
+backup account (admin.backupPasswordDigest), or as a superuser.
 
 With --follow, keeps running, and saves every write within 2 s. Name all members.",
     options: &[
