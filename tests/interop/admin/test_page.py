@@ -20,6 +20,16 @@ STATES = "Array.from(document.querySelectorAll('#members tr'), row => row.cells[
 RESOURCES = "Array.from(document.querySelectorAll('#resources dd'), value => value.textContent)"
 NAME = "document.getElementById('name')"
 DATA = "document.getElementById('data').textContent"
+HEADING_STYLES = """Array.from(document.querySelectorAll('h2'), heading => getComputedStyle(heading))
+    .map(style => [style.fontSize, style.borderTopWidth, style.padding].join())"""
+# For each list of figures, the positions of its columns.
+COLUMNS = """Array.from(document.querySelectorAll('dl'), list =>
+    [...new Set(Array.from(list.children, figure => figure.offsetLeft))])"""
+WRAPPED_LEGENDS = """Array.from(document.querySelectorAll('figcaption span + span')).filter(legend => {
+    const text = document.createRange();
+    text.selectNodeContents(legend);
+    return text.getClientRects().length > 1;
+}).length"""
 TOO_WIDE = "document.documentElement.scrollWidth > window.innerWidth"
 
 
@@ -66,9 +76,13 @@ def test_the_status_page_tracks_failures_and_restarts(lab, page):
     ensemble.start_led_by_last()
     open_page(page, ensemble[3])
     wait_for_status(page, "^Leader: 3 of 3 servers in sync$", "follower", "follower", "leader")
-    for width in (1100, 360):
+    for width in (1100, 700, 360):
         page.resize(width)
         assert not page.evaluate(TOO_WIDE), width
+        assert len(set(page.evaluate(HEADING_STYLES))) == 1, width
+        first, *others = page.evaluate(COLUMNS)
+        assert others and all(other == first[: len(other)] for other in others), width
+        assert page.evaluate(WRAPPED_LEGENDS) == 0, width
     values = page.evaluate(RESOURCES)
     assert [bool(re.fullmatch(r"[1-9][\d.,]* [MGT]B", it)) for it in values] == [True] * 3, values
     ensemble[1].kill()
