@@ -185,7 +185,25 @@ def test_every_query_of_our_dashboard_has_data(prometheus):
     queries = [each["expr"] for panel in json.loads(text)["panels"] for each in panel["targets"]]
     # A default value would hide a missing metric.
     queries = [query.removesuffix(" or vector(0)") for query in queries]
+    # No alert fires here. The test of namespaces checks that query.
+    queries = [query for query in queries if "ALERTS" not in query]
     assert queries and [query for query in queries if not prometheus.query(query)] == []
+
+
+def first_queries(namespace):
+    """The first query of each of our dashboard's panels, by its title."""
+    text = DASHBOARD.read_text().replace("$job", "zookeeper").replace("$namespace", namespace)
+    panels = json.loads(text.replace("$__rate_interval", "5m"))["panels"]
+    return {panel["title"]: panel["targets"][0]["expr"] for panel in panels}
+
+
+def test_our_dashboard_shows_a_healthy_ensemble_and_its_backup(prometheus):
+    prometheus, _ = prometheus
+    panels = first_queries("")
+    assert prometheus.query(panels["Leaders"]) == [1]
+    assert prometheus.query(panels["Backup overdue by"]) == [0]
+    (age,) = prometheus.query(panels["Age of the backup"])
+    assert 0 < age < 3600
 
 
 @pytest.mark.usefixtures("only_ours")
@@ -430,8 +448,13 @@ def test_equal_jobs_of_different_namespaces_are_kept_apart(tmp_path):
     ]
     text = DASHBOARD.read_text().replace("$job", "zookeeper").replace("$namespace", "a")
     assert text.count('namespace=\\"a') == text.count('job=\\"') - 1, "all but the variable's query"
-    panels = {panel["title"]: panel["targets"][0]["expr"] for panel in json.loads(text)["panels"]}
+    panels = first_queries("a")
     expected = {
+        panels["Leaders"]: {"{}": 0},
+        panels["Firing alerts"]: {},
+        first_queries("b")["Firing alerts"]: {
+            '{alertname="IronKeeperNoLeader",severity="critical"}': 1
+        },
         panels["Servers up"]: {"{}": 3},
         panels["Time without a leader"]: {"{}": 0},
         'count by (alertname, namespace) (ALERTS{alertstate="firing"})': {
