@@ -102,7 +102,7 @@ function showResources(resources) {
   const size = (bytes) => (bytes === null ? UNKNOWN : formatBytes(bytes));
   const limit = resources.memory_limit_bytes;
   showValues($("resources"), [
-    [limit ? `Memory used, of ${size(limit)}` : "Memory used", size(resources.memory_bytes)],
+    [limit ? `Memory, of ${size(limit)}` : "Memory", size(resources.memory_bytes)],
     ["Free in dataDir", size(resources.data_dir_free_bytes)],
     ["Free in dataLogDir", size(resources.log_dir_free_bytes)],
   ]);
