@@ -12,6 +12,7 @@ from kazoo.security import make_digest_acl
 
 import wire
 from harness import corruption, tree, zk
+from harness.admin_server import digest
 from harness.backups import (
     FLAGS,
     Follower,
@@ -27,9 +28,10 @@ from harness.backups import (
 )
 from harness.ensembles import Loads
 from harness.metrics import samples, with_metrics
-from harness.operator_commands import Cluster, audit_records, run, start
+from harness.operator_commands import PASSWORD, USER, Cluster, audit_records, run, start
 from harness.prerequisites import unavailable
 from harness.reconfig import make_standalone
+from harness.sasl import MODULE
 
 pytestmark = pytest.mark.usefixtures("only_ours")
 
@@ -52,6 +54,53 @@ def logs(backup):
     """Unlike rglob, os.walk tolerates a generation that expires meanwhile."""
     paths = (Path(parent, name) for parent, _, names in os.walk(backup) for name in names)
     return {path for path in paths if path.name.startswith("log.")}
+
+
+@pytest.mark.long
+def test_a_backup_account_is_introduced_and_changed_without_a_gap(lab):
+    """The servers require certificates and SASL, and the backup knows only their AdminServers."""
+    jaas, backup = lab.directory / "jaas.conf", lab.directory / "backup"
+    jaas.write_text(f'Server {{ {MODULE} required user_app="secret"; }};')
+    flags = [*FLAGS, f"-Djava.security.auth.login.config={jaas}"]
+    config = {"sessionRequireClientSASLAuth": "true", "failoverTimeoutMs": 10_000}
+    cluster = Cluster(lab, tls=True, config=config, flags=flags).start()
+    login = {"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}
+
+    def options(user, password):
+        file = lab.directory / f"password-{password}"
+        file.write_text(password)
+        admins = ",".join(map(cluster.admin_url, cluster))
+        stores = ["--truststore", cluster.authority.pem, "--keystore", cluster.keystore("backup")]
+        return ["--admin", admins, *stores, "--user", user, "--password-file", file]
+
+    def save_private_znode(follower):
+        client = cluster.client(sasl_options=login)
+        acl = [make_digest_acl("owner", "secret", all=True)]
+        _, stat = client.create("/private", acl=acl, sequence=True, include_data=True)
+        client.stop()
+        client.close()
+        follower.wait_saved(stat.czxid)
+
+    # The login of the backup, while a rolling restart gives the account these passwords.
+    for user, password, passwords in [
+        (USER, PASSWORD, ["old"]),
+        ("backup", "old", ["old", "new"]),
+        ("backup", "new", ["new"]),
+    ]:
+        digests = ",".join(digest(f"backup:{it}") for it in passwords)
+        with Follower(backup, *options(user, password)) as follower:
+            for server in cluster:
+                server.config["admin.backupPasswordDigest"] = digests
+                server.stop()
+                server.start()
+                cluster.wait_serving()
+                save_private_znode(follower)
+            follower.stop()
+    assert generations(backup) == [(1, "gap")]
+    assert "Wrong password" not in follower.output()
+    assert run("history", *options("backup", "new")).stdout.count("create /private") == 9
+    refusal = run("backup", backup, *options("backup", "old"), code=4)
+    assert "Wrong password for user backup" in refusal.stderr
 
 
 def test_no_failure_of_a_member_or_of_the_backup_leaves_a_gap(lab):
