@@ -32,7 +32,9 @@ impl EnforceAuth {
             (_, true, Some(csv)) => csv.split(',').map(|s| s.java_trim().to_owned()).collect(),
         };
         match schemes.iter().find(|s| registry.provider(s).is_none()) {
-            Some(scheme) => Err(format!("Authentication scheme {scheme} is not available.")),
+            Some(scheme) => {
+                Err(format!("Authentication scheme {scheme} is not available. {}", remedy(scheme)))
+            }
             None => Ok(Some(Self { schemes })),
         }
     }
@@ -45,6 +47,20 @@ impl EnforceAuth {
     /// Whether SASL is among the schemes: a failed SASL exchange then ends the connection.
     pub fn requires_sasl(&self) -> bool {
         self.schemes.iter().any(|s| s == "sasl")
+    }
+}
+
+/// What a required scheme lacks if it has no provider.
+fn remedy(scheme: &str) -> &'static str {
+    match scheme {
+        "sasl" => {
+            "Clients must use SASL, but no JAAS file defines their logins. Add \
+             -Djava.security.auth.login.config=FILE to SERVER_JVMFLAGS, where FILE is readable and \
+             has a Server section"
+        }
+        "x509" => "It needs a client port with TLS. Set secureClientPort and a keystore",
+        "digest" => "It is disabled. Remove DigestAuthenticationProvider.enabled=false",
+        _ => "Correct enforce.auth.schemes, or add the scheme's authProvider",
     }
 }
 

@@ -28,6 +28,9 @@ pub struct Startup {
     pub timeout: i32,
     pub read_only: bool,
     pub wait_for_connection: bool,
+    /// Whether the end of the command or of the input closes the session. Apache's shell lets it
+    /// expire, so that its ephemeral znodes remain until then.
+    pub closes_session: bool,
     /// A properties file with TLS and SASL settings.
     pub client_configuration: Option<String>,
     /// A command to run instead of prompting.
@@ -42,6 +45,7 @@ impl Startup {
             timeout: DEFAULT_TIMEOUT_MS,
             read_only: false,
             wait_for_connection: false,
+            closes_session: true,
             client_configuration: None,
             command,
         }
@@ -57,6 +61,7 @@ impl Startup {
             timeout,
             read_only: arguments.has("read-only"),
             wait_for_connection: arguments.has("waitforconnection"),
+            closes_session: false,
             client_configuration: arguments.value("client-configuration"),
             command: arguments.operands.clone(),
         })

@@ -84,9 +84,22 @@ impl Client {
         read_only: bool,
         on_event: impl Fn(WatchedEvent) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let servers = ConnectString::parse(servers)?;
         let hello = Hello { read_only, ..Hello::new(timeout_ms) };
-        Self::start(Session::new(servers, hello, security, Box::new(on_event)))
+        Self::connect_preferring(None, security, servers, hello, on_event)
+    }
+
+    /// Like [`Client::connect_by`], but begins with `preferred` if that is one of `servers`.
+    pub(crate) fn connect_preferring(
+        preferred: Option<String>,
+        security: Security,
+        servers: &str,
+        hello: Hello,
+        on_event: impl Fn(WatchedEvent) + Send + Sync + 'static,
+    ) -> Result<Self> {
+        let servers = ConnectString::parse(servers)?;
+        let session = Session::new(servers, hello, security, Box::new(on_event));
+        session.prefer(preferred);
+        Self::start(session)
     }
 
     /// Continues the new session of `connection`, and fails over to `servers`.

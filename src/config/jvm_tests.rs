@@ -223,7 +223,8 @@ fn a_mistyped_security_switch_prevents_startup_and_its_remedy_works() {
         assert_refused(load(line, "", &[]), &format!("put exactly {remedy} on"));
         load(&format!("{line}\n{remedy}"), "", &[]).unwrap();
     }
-    assert_refused(load("", "-Denforce.auth.enabled=true", &[]), "Mistyped security");
+    assert_refused(load("", "-Denforce.auth.enabled=true", &[]), "needs the prefix");
+    assert_refused(load("", "-Dzookeeper.enforce.auth.enabled=yes", &[]), "Mistyped security");
     for key in ["crl", "ocsp", "hostnameVerification", "clientHostnameVerification"] {
         for family in [TlsFamily::Clients, TlsFamily::Servers] {
             let with = |value| load(&format!("{}{key}={value}", family.prefix()), "", &[]).unwrap();
@@ -258,7 +259,7 @@ fn a_mistyped_name_prevents_startup_only_if_its_port_is_open() {
         load(&format!("{port}{line}\n{remedy}"), "", &[]).unwrap();
         load(line, "", &[]).unwrap();
     }
-    assert_refused(load(TLS, "-Dssl.crl=true", &[]), "command line: ssl.crl=true: Mistyped");
+    assert_refused(load(TLS, "-Dssl.crl=true", &[]), "command line: ssl.crl=true: Misplaced");
 }
 
 #[test]
@@ -288,6 +289,7 @@ fn the_remedy_for_a_switch_that_all_members_need_is_a_procedure_of_the_manual() 
         let error = error.to_string();
         assert!(error.contains("has been off so far") && error.contains(procedure), "{error}");
         assert!(!error.contains("put exactly"), "{error}");
+        assert!(error.contains("Misplaced security setting: it belongs in zoo.cfg"), "{error}");
     }
 }
 

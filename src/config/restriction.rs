@@ -29,6 +29,33 @@ pub(super) enum Remedy {
     Rolling(&'static str),
 }
 
+/// Why a setting has no effect.
+#[derive(Clone, Copy)]
+pub(super) enum Mistake {
+    /// In its name or its value.
+    Typo,
+    /// It is a system property, but only the file can set it.
+    NotInFile,
+    /// It is a system property without `zookeeper.`.
+    NoPrefix,
+}
+
+impl Mistake {
+    /// The start of a sentence, up to the subject of its consequence.
+    fn opening(self) -> &'static str {
+        match self {
+            Self::Typo => "Mistyped security setting: as written, it",
+            Self::NotInFile => {
+                "Misplaced security setting: it belongs in zoo.cfg. As a system property, it"
+            }
+            Self::NoPrefix => {
+                "Misplaced security setting: outside zoo.cfg, it needs the prefix 'zookeeper.'. As \
+                 written, it"
+            }
+        }
+    }
+}
+
 impl<T> Restriction<T> {
     pub(super) const fn if_true(applies: fn(&T) -> bool) -> Self {
         Self { by: By::Switch(true), applies, remedy: Remedy::Line }
@@ -48,14 +75,15 @@ impl<T> Restriction<T> {
 }
 
 /// Why a setting with a mistake is refused. `line` is the form that gives the protection.
-pub(super) fn refusal(line: &str, remedy: Remedy) -> String {
+pub(super) fn refusal(mistake: Mistake, line: &str, remedy: Remedy) -> String {
+    let opening = mistake.opening();
     let put = format!("put exactly {line} on a line of zoo.cfg");
     let action = match remedy {
         Remedy::Line => put,
         Remedy::Disable => {
             return format!(
-                "Mistyped security setting: as written, it leaves this feature enabled. To \
-                 disable it, {put}. Otherwise, remove the setting"
+                "{opening} leaves this feature enabled. To disable it, {put}. Otherwise, remove \
+                 the setting"
             );
         }
         Remedy::Certificates => {
@@ -67,7 +95,7 @@ pub(super) fn refusal(line: &str, remedy: Remedy) -> String {
         ),
     };
     format!(
-        "Mistyped security setting: as written, it has no effect, so this protection has been off \
-         so far. To run without it, remove the setting. To enable it, {action}"
+        "{opening} has no effect, so this protection has been off so far. To run without it, \
+         remove the setting. To enable it, {action}"
     )
 }

@@ -1,8 +1,9 @@
 //! Finds settings that restrict access, but leave the server unprotected because of a mistake in
-//! their value or name. Java starts with those. The tables of settings say which they are. Pure.
+//! their value, name or place. Java starts with those. The tables of settings say which they are.
+//! Pure.
 
 use super::advice::{PREFIX, is_slip};
-use super::restriction::{By, Remedy, Restriction, refusal};
+use super::restriction::{By, Mistake, Remedy, Restriction, refusal};
 use super::rule::{Place, means};
 use super::table::{self, Config};
 use super::tls::{TLS_KEYS, TlsFamily, TlsSettings};
@@ -35,7 +36,8 @@ pub(super) fn mistyped(config: &Config, file_has: impl Fn(&str) -> bool) -> Vec<
         for (written, value) in &settings {
             // The right name overrules a wrong one, except that the file has precedence over the
             // command line, which includes the properties that a migration has saved.
-            let is_in_file = file_has(written.strip_prefix(PREFIX).unwrap_or(written));
+            let bare = written.strip_prefix(PREFIX).unwrap_or(written);
+            let is_in_file = file_has(bare);
             let counts = match file_has(&name) || is_set && !is_in_file {
                 true => is_property && *written == property,
                 false => is_slip(written.trim_start_matches(PREFIX), &name),
@@ -45,7 +47,13 @@ pub(super) fn mistyped(config: &Config, file_has: impl Fn(&str) -> bool) -> Vec<
                 By::Text if counts && !is_set && !is_unrestricted(value) => value.to_string(),
                 _ => continue,
             };
-            let reason = refusal(&format!("{name}={intended}"), remedy);
+            let mistake = match place {
+                _ if is_in_file || bare != name => Mistake::Typo,
+                Place::File => Mistake::NotInFile,
+                Place::Property | Place::FileOrProperty if *written == name => Mistake::NoPrefix,
+                _ => Mistake::Typo,
+            };
+            let reason = refusal(mistake, &format!("{name}={intended}"), remedy);
             found.push(Mistyped { name: written.clone(), value, reason });
         }
     }

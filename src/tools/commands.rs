@@ -32,7 +32,7 @@ use std::process::ExitCode;
 use crate::admin::Json;
 use crate::base::sys;
 use crate::cli::program::{
-    Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, LeadingOptions, OPERATOR_TOPIC,
+    Arguments, CONFIG, Grammar, INVALID_INVOCATION, JSON, LeadingOptions, OPERATOR_TOPIC, Opt,
     Subcommand, UsageError,
 };
 use crate::cli::{self, err, out, out_part};
@@ -42,6 +42,9 @@ use crate::tools::operations::reference::Section;
 use crate::{bench, server};
 
 const USAGE: &str = "usage: ironkeeper COMMAND [ARGUMENTS]";
+
+/// The section that only `help --all` lists.
+const FOR_SCRIPTS: &str = "Commands that the scripts call";
 
 /// The sections of the help, each with its command tables.
 const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
@@ -62,11 +65,10 @@ const SECTIONS: &[(&str, &[&[Subcommand]])] = &[
             &[CONFIG_REFERENCE, VERSION, HELP],
         ],
     ),
-    ("Commands that the scripts call", &[&[settings::SUBCOMMAND, read_file::SUBCOMMAND]]),
+    (FOR_SCRIPTS, &[&[cli::SUBCOMMAND, settings::SUBCOMMAND, read_file::SUBCOMMAND]]),
 ];
 
 const UTILITIES: &[Subcommand] = &[
-    cli::SUBCOMMAND,
     four_letter_word::SUBCOMMAND,
     purge::SUBCOMMAND,
     set_aside::SUBCOMMAND,
@@ -169,11 +171,12 @@ whether this build supports TLS.",
 const HELP: Subcommand = Subcommand {
     name: "help",
     summary: "list the commands, or describe one",
-    forms: &["[COMMAND]"],
+    forms: &["[COMMAND]", "--all"],
     examples: &["ironkeeper help member join"],
     description: "\
 Lists the commands, or prints the help of COMMAND. 'ironkeeper help options' lists
 the options that all operator commands share.",
+    options: &[Opt::flag("a", "all", "also list the commands that the scripts call")],
     run: help,
     ..Subcommand::DEFAULT
 };
@@ -195,7 +198,7 @@ fn run_and_flush(arguments: &[String]) -> ExitCode {
 fn dispatch(arguments: &[String]) -> ExitCode {
     let (leading, arguments) = LeadingOptions::split(arguments);
     if arguments.is_empty() {
-        err!("{}", overview());
+        err!("{}", overview(false));
         return ExitCode::from(INVALID_INVOCATION);
     }
     let error = match find(arguments) {
@@ -255,7 +258,7 @@ fn suggestion(name: &str) -> Option<String> {
 /// Lists the commands whose name starts with the word `name`, such as `member`, if there are any.
 fn family(name: &str) -> Option<String> {
     let is_in_family = |it: &&Subcommand| it.name.split_once(' ').is_some_and(|it| it.0 == name);
-    let rows: String = all().filter(is_in_family).map(row).collect();
+    let rows: String = all().filter(is_in_family).map(Subcommand::row).collect();
     let usage = format!("usage: ironkeeper {name} COMMAND [ARGUMENTS]");
     (!rows.is_empty()).then(|| format!("{usage}\n\nCommands:\n{rows}"))
 }
@@ -280,7 +283,7 @@ fn find(words: &[String]) -> Result<(&'static Subcommand, &[String]), UsageError
 
 fn help(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     match arguments.operands.as_slice() {
-        [] => out!("{}", overview()),
+        [] => out!("{}", overview(arguments.has("all"))),
         [topic] if topic == OPERATOR_TOPIC => out_part!("{}", Subcommand::operator_help()),
         words => match find(words) {
             Ok((command, _)) => out_part!("{}", command.help()),
@@ -290,26 +293,19 @@ fn help(arguments: &Arguments) -> Result<ExitCode, UsageError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A command's line in a list. A long form is abbreviated, so that the summaries stay aligned.
-fn row(Subcommand { name, forms, summary, .. }: &Subcommand) -> String {
-    const WIDTH: usize = 41;
-    let mut form = format!("{name} {}", forms[0]);
-    while form.len() > WIDTH
-        && let Some((start, _)) = form.rsplit_once(" [")
-    {
-        form = format!("{start} ...");
-    }
-    format!("  {form:<WIDTH$} {summary}\n")
-}
-
-fn overview() -> String {
+fn overview(lists_all: bool) -> String {
     let mut text = format!("{USAGE}\n");
-    for (title, tables) in SECTIONS {
+    for (title, tables) in SECTIONS.iter().filter(|(title, _)| lists_all || *title != FOR_SCRIPTS) {
         text += &format!("\n{title}:\n");
-        text.extend(tables.iter().copied().flatten().map(row));
+        text.extend(tables.iter().copied().flatten().map(Subcommand::row));
     }
-    text + "\nOptions:\n  --help, -h    print this help; after a command, print that command's help\
-            \n  --version     print the version"
+    text += "\nOptions:\
+             \n  --help, -h    print this help; after a command, print that command's help\
+             \n  --version     print the version";
+    if !lists_all {
+        text += "\n\n'ironkeeper help --all' also lists the commands that the scripts call.";
+    }
+    text
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub mod listing;
 pub mod options;
 pub mod output;
 pub mod password;
+pub mod roles;
 pub mod stdout;
 pub mod time;
 pub mod warnings;

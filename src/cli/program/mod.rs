@@ -215,6 +215,14 @@ impl Arguments {
         Ok(arguments)
     }
 
+    /// These arguments, with `address` in place of the variables that name addresses.
+    pub fn with_server(&self, address: String) -> Self {
+        let mut arguments = self.clone();
+        arguments.variables.retain(|option, _| !variables::ADDRESSES.contains(option));
+        arguments.variables.insert(SERVER.long, address);
+        arguments
+    }
+
     /// The JVM options, followed by either `--config` or the operands.
     pub fn for_server(&self) -> Result<Vec<String>, UsageError> {
         if self.has(CONFIG.long) {
@@ -298,11 +306,6 @@ impl Subcommand {
         let usage = self.usage();
         err!("ironkeeper {name}: {error}\n{usage}\nRun 'ironkeeper {name} --help' for details.");
         ExitCode::from(INVALID_INVOCATION)
-    }
-
-    fn usage(&self) -> String {
-        let line = |form| format!("ironkeeper {} {form}", self.name).trim_end().to_owned();
-        format!("usage: {}", self.forms.iter().map(line).collect::<Vec<_>>().join("\n       "))
     }
 
     pub fn all_options(&self) -> impl Iterator<Item = Opt> {

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 pub(crate) const PASSWORD_VARIABLE: &str = "IRONKEEPER_PASSWORD";
 
 pub(super) const HELP: &str = "\
-Options default to the environment variables IRONKEEPER_SERVER, IRONKEEPER_ADMIN,
-IRONKEEPER_VIA, IRONKEEPER_USER, IRONKEEPER_PASSWORD_FILE, IRONKEEPER_TRUSTSTORE,
-IRONKEEPER_KEYSTORE, IRONKEEPER_KEY and IRONKEEPER_CLIENT_CONFIGURATION.";
+Options default to the environment variables IRONKEEPER_SERVER,
+IRONKEEPER_ADMIN, IRONKEEPER_VIA, IRONKEEPER_USER, IRONKEEPER_PASSWORD_FILE,
+IRONKEEPER_TRUSTSTORE, IRONKEEPER_KEYSTORE, IRONKEEPER_KEY and
+IRONKEEPER_CLIENT_CONFIGURATION.";
 
 /// Any of these overrides all address variables, which may name another ensemble.
-const ADDRESSES: &[&str] = &["server", "admin", "via", "config"];
+pub(super) const ADDRESSES: &[&str] = &["server", "admin", "via", "config"];
 
 /// Each option that has a variable, and the other options that override that variable.
 const OPTIONS: [(&str, &[&str]); 9] = [

@@ -31,7 +31,10 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
 Lists the logged changes of PATH, or all of them, with their time and session, and
 says what the record covers. Reads the running members, with the permissions of
 'backup', or the files in --from. The exit code is 6 if the record lacks a part of
-the period in question.",
+the period in question.
+
+The log cannot tell an expiry from a close request that has the xid 0, which few
+clients send. Both are listed as 'session expired'.",
     options: &[
         Opt::flag("", "recursive", "include the znodes below PATH"),
         Opt::value("", "session", "ID", "only this session"),

@@ -13,10 +13,11 @@ pub(super) const SUBCOMMAND: Subcommand = Subcommand {
     forms: &["[OPTIONS] [COMMAND...]"],
     examples: &["ironkeeper shell", "ironkeeper shell --user super setquota -N 1000 /app"],
     description: "\
-Runs one command of zkCli.sh, or starts the interactive shell. It connects and logs
-in as the other operator commands do. Options must precede the command, and there
-is no JSON output. Once it has connected, the exit code is 0 if the last command
-succeeded, 127 if it is unknown, and 1 otherwise.",
+Runs one command of zkCli.sh, or starts the interactive shell. It connects and
+logs in as the other operator commands do, and closes its session when it ends.
+Options must precede the command, and there is no JSON output. Once it has
+connected, the exit code is 0 if the last command succeeded, 127 if it is
+unknown, and 1 otherwise.",
     wraps_command: true,
     run,
     ..remote::COMMAND
@@ -35,7 +36,7 @@ fn run(arguments: &Arguments) -> std::result::Result<ExitCode, UsageError> {
 }
 
 /// Also returns the connect string. A trial session gives a failure the diagnosis and the exit code
-/// that it has in the other commands.
+/// that it has in the other commands, and finds a server for the shell to begin with.
 fn connect(arguments: &Arguments) -> Result<(Remote, String)> {
     let remote = Remote::new(arguments)?;
     let servers = remote.servers()?;

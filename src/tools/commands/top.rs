@@ -1,5 +1,6 @@
 //! `ironkeeper top`: polls every member's AdminServer, and prints the load once or redraws it.
 
+mod keyboard;
 mod report;
 
 use std::io::{self, IsTerminal, Write};
@@ -11,6 +12,7 @@ use crate::cli::program::{Arguments, JSON, Opt, Subcommand};
 use crate::tools::console::options;
 use crate::tools::console::output::Report;
 use crate::tools::remote::{self, Error, Member, Remote, Result};
+use keyboard::Keyboard;
 use report::EnsembleLoad;
 
 pub const SUBCOMMAND: Subcommand = Subcommand {
@@ -24,8 +26,8 @@ Shows the client addresses, sessions and paths with the most requests in the las
 for the znodes below /a that have no row of their own. Paths that you may not read
 are not shown.
 
-On a terminal the report refreshes until Ctrl-C. Otherwise it is printed once, and
-the exit code is 6 if a member is missing from it.",
+On a terminal the report refreshes until you press q or Ctrl-C. Otherwise it is
+printed once, and the exit code is 6 if a member is missing from it.",
     options: &[
         Opt::value("", "limit", "N", "rows in each table (default: 10, or what fits the terminal)"),
         Opt::value("", "sort", "requests|bytes", "the order of the rows (default: requests)"),
@@ -46,8 +48,10 @@ fn top(arguments: &Arguments) -> Result<Report> {
     let by_bytes = options::sort(arguments, &["requests", "bytes"])? == "bytes";
     let refreshes =
         io::stdout().is_terminal() && !arguments.has("once") && !arguments.has(JSON.long);
+    let mut keyboard = None;
     if refreshes {
         sys::use_unicode();
+        keyboard = Keyboard::open().map_err(unreadable_keys)?;
     }
     let remote = Remote::new(arguments)?;
     let members = remote.members()?;
@@ -56,10 +60,15 @@ fn top(arguments: &Arguments) -> Result<Report> {
         return Err(error);
     }
     if refreshes {
-        return Err(refresh(&remote, members, load, limit));
+        keyboard.iter().try_for_each(Keyboard::listen).map_err(unreadable_keys)?;
+        return Err(refresh(&remote, members, load, limit, keyboard.as_ref()));
     }
     let limit = limit.unwrap_or(DEFAULT_LIMIT);
     Ok(Report { text: load.text(limit), json: load.json(limit), is_healthy: load.is_complete() })
+}
+
+fn unreadable_keys(error: io::Error) -> Error {
+    Error::failed(format!("Cannot read from the terminal: {error}"))
 }
 
 fn poll(remote: &Remote, members: &[Member], by_bytes: bool) -> EnsembleLoad {
@@ -67,18 +76,21 @@ fn poll(remote: &Remote, members: &[Member], by_bytes: bool) -> EnsembleLoad {
     EnsembleLoad::merge(members.iter().map(|member| member.id).zip(reports), by_bytes)
 }
 
-/// Redraws the screen until the process is interrupted or the terminal is gone. No terminal mode is
-/// changed, so nothing needs to be restored.
+/// Redraws the screen until the process ends or the terminal is gone.
 fn refresh(
     remote: &Remote,
     mut members: Vec<Member>,
     mut load: EnsembleLoad,
     limit: Option<usize>,
+    keyboard: Option<&Keyboard>,
 ) -> Error {
     // Scrolls what is on the screen into the scrollback, instead of overwriting it.
     let mut prefix = "\n".repeat(screen_size().1);
     loop {
         for _ in 0..REFRESHES_PER_DISCOVERY {
+            if let Some(keyboard) = keyboard {
+                keyboard.capture();
+            }
             let (width, height) = screen_size();
             let fits = |limit: &usize| load.text(*limit).lines().count() < height;
             let limit = limit.or_else(|| (1..height).take_while(fits).last()).unwrap_or(1);

@@ -3,7 +3,7 @@
 
 use std::io::{self, IsTerminal};
 
-use super::error::{Error, Result};
+use super::error::{Error, Result, note_padded_password};
 use crate::cli::program::{Arguments, PASSWORD_VARIABLE};
 use crate::config::load;
 use crate::tools::console::input_files::{password_file, password_in};
@@ -54,5 +54,8 @@ pub(super) fn read(arguments: &Arguments) -> Result<Option<Digest>> {
             )));
         }
     };
+    if password.trim() != password {
+        note_padded_password();
+    }
     Ok(Some(Digest(format!("{user}:{password}"))))
 }

@@ -1,5 +1,6 @@
 //! Why an operator command failed, and the exit code that follows from it.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{fmt, io};
 
 use crate::cli::program::{INVALID_INVOCATION, UsageError};
@@ -11,6 +12,14 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 const AUTHENTICATE: &str =
     "Authenticate as a superuser, with --user and --password-file or with --keystore";
+
+/// Whether the command's password begins or ends with a space.
+static IS_PASSWORD_PADDED: AtomicBool = AtomicBool::new(false);
+
+/// Such a password is valid, so its spaces are mentioned only if a server denies a request.
+pub(super) fn note_padded_password() {
+    IS_PASSWORD_PADDED.store(true, Relaxed);
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -101,8 +110,13 @@ impl Error {
             return self;
         }
         let cause = &self.message;
-        let message =
-            format!("Wrong password for user {user}, or that user lacks the permission. {cause}");
+        let hint = match IS_PASSWORD_PADDED.load(Relaxed) {
+            true => "The password begins or ends with a space, which counts as part of it. ",
+            false => "",
+        };
+        let message = format!(
+            "Wrong password for user {user}, or that user lacks the permission. {hint}{cause}"
+        );
         Self { message, needs_credentials: false, ..self }
     }
 

@@ -1,7 +1,7 @@
-//! Sends a four-letter word to one server, for the commands that have no connection options.
+//! Sends a four-letter word to one server, without the connection options.
 
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use super::{options, race};
 use crate::cli::program::{Arguments, SERVER, UsageError};
@@ -14,6 +14,24 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the answer of a port for TLS begins with.
 const TLS_ALERT: u8 = 0x15;
+
+/// A server has answered a plaintext request with a TLS alert.
+#[derive(Debug)]
+pub struct RequiresTls;
+
+impl RequiresTls {
+    pub fn is(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
+    }
+}
+
+impl fmt::Display for RequiresTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the port requires TLS")
+    }
+}
+
+impl std::error::Error for RequiresTls {}
 
 /// The address in `--server`.
 pub fn named_server(arguments: &Arguments) -> Result<Option<Address>, UsageError> {
@@ -34,7 +52,7 @@ pub fn ask(host: &str, port: u16, word: &str, security: &Security) -> io::Result
     let answer = race::waiting_for(|| server.clone(), ask)
         .map_err(|error| io::Error::new(error.kind(), explain_request(&server, &error)))?;
     if answer.first() == Some(&TLS_ALERT) {
-        return Err(io::Error::other("the port requires TLS"));
+        return Err(io::Error::other(RequiresTls));
     }
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

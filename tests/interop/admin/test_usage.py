@@ -308,6 +308,25 @@ def test_top_refreshes_on_a_terminal_and_escapes_what_clients_send(lab):
     assert "\x1b" not in cluster.run("top").stdout
 
 
+def test_top_ends_with_q_and_restores_the_terminal(lab):
+    command = [zk.binary(), "top", *map(str, standalone(lab).options())]
+    master, slave = pty.openpty()
+    original = termios.tcgetattr(slave)
+    with open(master, "wb", buffering=0) as keys, open(slave, "rb") as terminal:
+        for end, code in [
+            (lambda _: keys.write(b"xq"), 0),
+            (subprocess.Popen.terminate, -signal.SIGTERM),
+        ]:
+            process = subprocess.Popen(zk.with_death_signal(command), stdin=terminal, stdout=slave)
+            try:
+                zk.wait_for("the keyboard", lambda: termios.tcgetattr(slave) != original)
+                end(process)
+                assert process.wait(20) == code
+            finally:
+                process.kill()
+            assert termios.tcgetattr(slave) == original
+
+
 def write_snapshot(server, znodes):
     """Each znode is a path, a sequence counter, and whether only Bob may read it."""
     body = b"ZKSN" + i32(2) + i64(-1) + i32(0) + i32(1) + i64(1) + acls(BOB)

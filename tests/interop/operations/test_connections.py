@@ -8,8 +8,9 @@ import threading
 
 import pytest
 
-from harness import client_tls, sasl, zk
+from harness import client_tls, operator_commands, sasl, zk
 from harness.client_tls import system_properties
+from harness.operator_commands import FAILED, Cluster
 from harness.prerequisites import unavailable
 from harness.sessions import accepted
 from harness.shells import our_shell, run
@@ -107,6 +108,28 @@ def test_four_letter_words_over_tls(lab, server_kind, authority, shell_tls):
     port = client_tls.serve(lab, server_kind, authority).secure_port
     assert "Mode: standalone" in ironkeeper("4lw", "localhost", port, "srvr", "true").stdout
     assert ironkeeper("4lw", "localhost", port, "srvr").returncode == 1
+
+
+def test_four_letter_words_take_the_connection_options(lab):
+    cluster = Cluster(lab, [zk.OURS], tls=True).start()
+    server = cluster[1]
+    stores = {"truststore": cluster.authority.pem, "keystore": cluster.keystore("client")}
+    options = [f"--{name}={file}" for name, file in stores.items()]
+    variables = {f"IRONKEEPER_{name.upper()}": str(file) for name, file in stores.items()}
+    for words, env in [
+        (["--config", server.config_file()], {}),
+        (["--server", server.address, *options], {}),
+        ([*options, server.host, server.port], {"IRONKEEPER_SERVER": "not an address"}),
+        (["--server", server.address], variables),
+        ([], variables | {"IRONKEEPER_SERVER": server.address}),
+    ]:
+        done = operator_commands.run("4lw", *words, "mntr", env=env)
+        assert "zk_server_state\tstandalone\n" in done.stdout, words
+    refused = operator_commands.run("4lw", "--server", server.address, "srvr", code=FAILED)
+    assert "requires TLS. Pass --truststore" in refused.stderr
+    plain = lab.server(zk.OURS).start()
+    for words in (["--server", plain.address], [plain.host, plain.port]):
+        assert operator_commands.run("4lw", *words, "ruok", env=variables).stdout == "imok"
 
 
 def test_status_of_a_tls_only_server(lab, authority):

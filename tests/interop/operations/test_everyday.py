@@ -24,7 +24,8 @@ def test_member_list_shows_digests_and_sizes_below_the_table(lab):
     lines = cluster.run("member", "list", code=UNHEALTHY).stdout.splitlines()
     assert "Digest: matches on server 3; unknown on servers 1, 2" in lines
     assert "Data size: 50 kB on servers 1, 3; unknown on server 2" in lines
-    assert lines[2].split()[6:] == ["unreachable"] and lines[-1].startswith("Quorum:")
+    assert lines[2].split()[6:] == ["unreachable"]
+    assert lines[-1] == "Quorum: 2 of 3 voters are serving. Failures tolerated: 0"
 
 
 def test_shared_options_may_precede_the_command(lab):

@@ -3,13 +3,16 @@
 No test measures time. A command gets a --timeout of an hour, which it must not wait for."""
 
 import contextlib
+import fcntl
 import json
 import os
 import pty
 import select
 import shutil
 import socket
+import struct
 import subprocess
+import termios
 from functools import partial
 
 import pytest
@@ -315,6 +318,32 @@ def test_without_a_quorum_the_verdict_comes_first(lab):
     verdict, heading, *_ = done.stdout.splitlines()
     assert done.returncode == UNREACHABLE and "0 of 3 voters are serving" in verdict
     assert heading.startswith("ID") and "os error" not in done.stdout
+
+    def diagnosis():
+        listed = run(*command[1:], code=UNREACHABLE).stdout
+        return "Cannot reach 2 of 3 voters" in listed and listed
+
+    listed = zk.wait_for("the diagnosis", diagnosis)
+    # Health checks search for this role.
+    assert "leader" not in listed and "VERSION" in listed
+    lines = on_terminal(command, columns=72)
+    assert max(map(len, lines)) <= 72 and "Cannot reach 2 of 3" in "".join(lines), lines
+    assert "VERSION" not in lines[2] and any(line.startswith("Version: ") for line in lines), lines
+
+
+def on_terminal(command, columns):
+    """The lines that a command shows."""
+    terminal, device = pty.openpty()
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
+    shown = bytearray()
+    with subprocess.Popen(command, stdout=device, stderr=device):
+        os.close(device)
+        # Reading fails once the command has exited.
+        with contextlib.suppress(OSError):
+            while part := os.read(terminal, 4096):
+                shown.extend(part)
+    os.close(terminal)
+    return shown.decode().splitlines()
 
 
 @pytest.mark.parametrize("words", [["get", "/", *NEVER], ["status"]], ids=["get", "status"])

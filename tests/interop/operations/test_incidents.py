@@ -110,7 +110,7 @@ def test_a_close_with_xid_zero_is_not_called_an_expiry(lab):
         request(link, struct.pack(">ii", 0, CLOSE_SESSION))
     end = cluster.json("history", "--session", hex(session))["events"][-1]
     assert end["alternative"] == "closed by a client that uses xid 0"
-    assert "expired, or closed by" in cluster.run("history", "--session", hex(session)).stdout
+    assert "(session expired)" in cluster.run("history", "--session", hex(session)).stdout
 
 
 def test_the_log_has_the_address_of_every_writer_on_a_busy_server(lab):

@@ -47,7 +47,8 @@ def program(*arguments):
 @pytest.fixture(scope="module")
 def commands():
     """The options of each command, according to --help."""
-    rows = re.findall(r"^  (\w[\w-]*(?: [a-z][a-z-]*(?= ))?) ", program("help"), re.MULTILINE)
+    overview = program("help", "--all")
+    rows = re.findall(r"^  (\w[\w-]*(?: [a-z][a-z-]*(?= ))?) ", overview, re.MULTILINE)
     options = r"^ {4,8}(?:-\w, )?(--[\w-]+)"
     found = {}
     for name in rows:

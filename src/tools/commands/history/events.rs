@@ -8,7 +8,8 @@ pub(super) struct Event<'a> {
     /// `None` for an event of the session itself.
     pub path: Option<&'a str>,
     pub detail: String,
-    /// Another cause that the record cannot tell from the one in `detail`.
+    /// Another cause that the record cannot tell from the one in `detail`. It is rare, so only the
+    /// JSON output has it.
     pub alternative: Option<&'static str>,
 }
 

@@ -125,7 +125,8 @@ enum Fault {
     Utf16,
     CarriageReturns,
     Header,
-    Version,
+    NewerVersion,
+    InvalidVersion,
     Truncated,
     TooLong,
     NoMemory(usize),
@@ -148,7 +149,12 @@ impl fmt::Display for InvalidExport {
                 f.write_str(r#"its lines end with CR alone. Convert it with "tr '\r' '\n'""#)
             }
             Fault::Header => f.write_str("expected the header that 'ironkeeper export' writes"),
-            Fault::Version => f.write_str("this version of the format needs a newer IronKeeper"),
+            Fault::NewerVersion => {
+                f.write_str("this version of the format needs a newer IronKeeper")
+            }
+            Fault::InvalidVersion => {
+                write!(f, "\"version\" must be the number {VERSION}, without quotes")
+            }
             Fault::Truncated => write!(f, "it is truncated before its last line, {END}"),
             Fault::TooLong => {
                 write!(f, "it exceeds {} MiB, which no znode may", MAX_LINE_BYTES >> 20)
@@ -196,7 +202,11 @@ impl<R: BufRead + Seek> Reader<R> {
         match self.read_line() {
             Ok(None) => Err(Fault::Truncated),
             Ok(Some(header)) if header.at("format").as_str() == Some(NAME) => {
-                (header.at("version").as_i64() == Some(VERSION)).then_some(()).ok_or(Fault::Version)
+                match header.at("version").as_i64() {
+                    Some(VERSION) => Ok(()),
+                    Some(version) if version > VERSION => Err(Fault::NewerVersion),
+                    _ => Err(Fault::InvalidVersion),
+                }
             }
             Ok(_) | Err(Fault::Syntax(_)) => Err(Fault::Header),
             Err(fault) => Err(fault),
