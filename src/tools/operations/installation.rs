@@ -44,6 +44,7 @@ const PAGES: &[(&str, &str)] = files! {
     "conf/docs/audit.md"
     "conf/docs/contributing.md"
     "conf/docs/migrate.yml"
+    "conf/docs/guide/applications.md"
     "conf/docs/guide/back-up.md"
     "conf/docs/guide/concepts.md"
     "conf/docs/guide/migrate.md"
