@@ -194,7 +194,9 @@ class JavaHost:
             text = text.replace("/opt/java", home).replace("\nEND\n", f"\n{lines}END\n")
             return [run(text, check)]
 
-        manual.run_page(STEPS, execute, wanted=lambda it: it in ("### Install and check", "### Switch"))
+        manual.run_page(
+            STEPS, execute, wanted=lambda it: it in ("### Install and check", "### Switch")
+        )
 
     def roll_back_by_hand(self) -> None:
         manual.run_page(
