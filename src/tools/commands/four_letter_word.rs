@@ -44,7 +44,7 @@ struct Request {
 }
 
 impl Request {
-    fn parse(arguments: &Arguments) -> Result<Self, UsageError> {
+    fn new(arguments: &Arguments) -> Result<Self, UsageError> {
         let mut arguments = arguments.clone();
         if arguments.is_on_command_line(SERVER.long)
             && let Some(Address { host, port }) = named_server(&arguments)?
@@ -71,7 +71,7 @@ impl Request {
 }
 
 fn execute(arguments: &Arguments) -> Result<ExitCode, UsageError> {
-    let request = Request::parse(arguments)?;
+    let request = Request::new(arguments)?;
     let mut others = SUBCOMMAND.all_options().filter(|option| option.long != SERVER.long);
     let has_options = others.any(|option| arguments.is_on_command_line(option.long));
     if let Some(server) = request.server.as_ref().filter(|_| !has_options) {

@@ -103,7 +103,7 @@ def test_history_is_complete_only_after_a_missing_log(lab):
         assert "create /a" in output and "Incomplete: the record is missing between" in output
 
 
-def test_a_close_with_xid_zero_is_not_called_an_expiry(lab):
+def test_json_names_a_close_with_xid_zero_as_the_alternative_to_an_expiry(lab):
     cluster = Cluster(lab, [zk.OURS]).start()
     link, session = connect(cluster[1])
     with link:
