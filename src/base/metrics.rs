@@ -407,6 +407,8 @@ macro_rules! metrics {
             pub proposal_sizes: SizeStats,
             /// Syncs of the log that took longer than `fsync.warningthresholdms`.
             pub slow_fsyncs: Counter,
+            /// The duration of all syncs of the log. `fsynctime` rounds each down to whole ms.
+            pub fsync_nanos: Counter,
             /// Bytes read and written, by the first component of their paths.
             pub read_per_namespace: SummarySet,
             pub write_per_namespace: SummarySet,
@@ -448,6 +450,7 @@ macro_rules! metrics {
                 let _ = n;
                 self.proposal_sizes.add_to(&mut totals.proposal_sizes);
                 totals.slow_fsyncs += self.slow_fsyncs.get();
+                totals.fsync_nanos += self.fsync_nanos.get();
                 self.quota_exceeded_error_per_namespace.add_to(&mut totals.quota_exceeded);
                 self.refused_clients.add_to(&mut totals.refused_clients);
                 self.ack_latency.add_to(&mut totals.ack_latency);
@@ -464,6 +467,7 @@ macro_rules! metrics {
                     advanced: vec![$((stringify!($advanced), SummaryTotal::default())),*],
                     proposal_sizes: Sizes { last: -1, min: -1, max: -1 },
                     slow_fsyncs: 0,
+                    fsync_nanos: 0,
                     read_per_namespace: BTreeMap::new(),
                     write_per_namespace: BTreeMap::new(),
                     quota_exceeded: BTreeMap::new(),
@@ -514,6 +518,8 @@ pub struct Totals {
     pub proposal_sizes: Sizes,
     /// Syncs of the log that took too long.
     pub slow_fsyncs: i64,
+    /// The duration of all syncs of the log.
+    pub fsync_nanos: i64,
     /// Bytes read and written, by namespace.
     pub read_per_namespace: BTreeMap<Box<str>, SummaryTotal>,
     pub write_per_namespace: BTreeMap<Box<str>, SummaryTotal>,

@@ -17,6 +17,8 @@ pub(crate) struct Support {
     /// The leader begins a sync with the digest of the common history. Announced in LEADERINFO, by
     /// the leader's previous epoch. An observer master does not announce it.
     pub history_digest: bool,
+    /// The leader takes an ACK for all earlier proposals too. Announced in the same way.
+    pub cumulative_acks: bool,
     /// The peer takes SESSION_KEY and KEY_REPORT. Announced in each message with an identity.
     pub session_key: bool,
     /// The learner can undo all that was never committed. Announced in FOLLOWERINFO and
@@ -38,7 +40,8 @@ impl Support {
 
     /// `epoch_before` is that field of LEADERINFO.
     pub fn of_leader(epoch_before: Option<i64>) -> Self {
-        Self { history_digest: epoch_before.is_some(), ..Self::default() }
+        let is_ours = epoch_before.is_some();
+        Self { history_digest: is_ours, cumulative_acks: is_ours, ..Self::default() }
     }
 
     /// A learner that accepts the offer of heartbeats answers with HEARTBEAT, and any other learner

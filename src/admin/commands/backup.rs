@@ -4,12 +4,14 @@
 mod clearance;
 mod transactions;
 
+use std::error::Error;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::command::transient_failure;
 use super::{Call, Command, Method, failure, respond};
 use crate::admin::access::{self, Denied};
 use crate::admin::backup_status::BackupStatus;
@@ -17,6 +19,7 @@ use crate::admin::facts::AdminContext;
 use crate::admin::http::{Body, Content, Request, Response};
 use crate::admin::json::Json;
 use crate::admin::protection::Need;
+use crate::admin::status::SnapshotError;
 use crate::base::memory_gauge::MemoryGauge;
 use crate::base::metrics::ServerMetrics;
 use crate::config::Config;
@@ -163,14 +166,17 @@ impl Backup {
         let streaming = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let outcome = self.exclusively(|| take_snapshot(context, ids, streaming));
         let retry_after = outcome.is_none().then(|| ("Retry-After", "1".to_owned()));
-        outcome.unwrap_or_else(|| Err(BUSY.to_owned())).unwrap_or_else(|error| {
+        outcome.unwrap_or_else(|| Err(BUSY.into())).unwrap_or_else(|error| {
             self.state().metrics.snapshot_error_count.add(1);
             log::error!(
                 "Exception occurred when taking the snapshot via the snapshot admin command \
                  from {}: {error}",
                 request.peer
             );
-            let mut response = reject(500, &error);
+            let mut response = match error.downcast_ref() {
+                Some(SnapshotError::NoLeader) => transient_failure("snapshot", error.to_string()),
+                _ => reject(500, &error.to_string()),
+            };
             response.headers.extend(retry_after);
             response
         })
@@ -270,13 +276,17 @@ impl fmt::Display for ZxidOutOfRange {
     }
 }
 
-impl std::error::Error for ZxidOutOfRange {}
+impl Error for ZxidOutOfRange {}
 
 fn check_zxid(zxid: i64) -> Result<i64, ZxidOutOfRange> {
     if (0..=MAX_RESTORED_ZXID).contains(&zxid) { Ok(zxid) } else { Err(ZxidOutOfRange(zxid)) }
 }
 
-fn take_snapshot(context: &AdminContext, ids: &[Id], streaming: bool) -> Result<Response, String> {
+fn take_snapshot(
+    context: &AdminContext,
+    ids: &[Id],
+    streaming: bool,
+) -> Result<Response, Box<dyn Error>> {
     let file = context.status.snapshot()?;
     // The tree may have changed since the caller was authorized.
     let is_permitted = access::bypasses_acls(context, ids)

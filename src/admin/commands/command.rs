@@ -266,13 +266,20 @@ pub(super) fn respond(status: u16, name: &str, mut fields: Fields) -> Response {
     Response::text(status, "application/json", Json::Object(fields).to_string())
 }
 
-/// The `error_code` of a refusal that an election or a sync can cause. Commands retry after it.
+/// The `error_code` of an error that an election or a sync can cause. Commands retry after it.
 pub(crate) const ENSEMBLE_CHANGING: &str = "ensemble_changing";
 
 /// A refusal with [`ENSEMBLE_CHANGING`].
 pub(super) fn transient_refusal(name: &str, message: String) -> Response {
     let fields = [("error", message.into()), ("error_code", ENSEMBLE_CHANGING.into())];
     respond(409, name, fields.map(|(key, value)| (key.to_owned(), value)).into())
+}
+
+/// A failure with [`ENSEMBLE_CHANGING`].
+pub(super) fn transient_failure(name: &str, message: String) -> Response {
+    let code = ("error_code", ENSEMBLE_CHANGING.into());
+    let fields = [("command", name.into()), ("error", message.into()), code];
+    Response::text(500, "application/json", Json::object(fields).to_string())
 }
 
 pub(super) fn failure(status: u16, name: &str, message: String) -> Response {

@@ -172,6 +172,11 @@ const REPLICATION: &[Row] = &[
 const DISK: &[Row] = &[
     ("fsynctime", "summary", "Duration of each fsync of the transaction log, in ms."),
     (
+        "fsync_seconds_total",
+        "counter",
+        "Time spent in fsyncs of the transaction log, without rounding.",
+    ),
+    (
         "slow_fsyncs_total",
         "counter",
         "Transaction log fsyncs that exceeded fsync.warningthresholdms.",

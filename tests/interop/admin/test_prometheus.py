@@ -204,6 +204,9 @@ def test_our_dashboard_shows_a_healthy_ensemble_and_its_backup(prometheus):
     assert prometheus.query(panels["Backup overdue by"]) == [0]
     (age,) = prometheus.query(panels["Age of the backup"])
     assert 0 < age < 3600
+    assert min(prometheus.query(panels["Mean fsync time"])) > 0
+    # Each fsync has a fraction of a millisecond that the summary lacks.
+    assert min(prometheus.query("1000 * fsync_seconds_total - fsynctime_sum")) > 0
 
 
 @pytest.mark.usefixtures("only_ours")
