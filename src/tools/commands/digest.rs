@@ -20,7 +20,8 @@ pub(crate) const SUBCOMMAND: Subcommand = Subcommand {
     examples: &["ironkeeper digest super"],
     description: "\
 Prints USER:HASH for use in a digest ACL or as the value of
-DigestAuthenticationProvider.superDigest. A password that is omitted is read from
+DigestAuthenticationProvider.superDigest or admin.backupPasswordDigest.
+A password that is omitted is read from
 standard input, which keeps it out of the process list. The algorithm is SHA-1
 unless SERVER_JVMFLAGS or JVMFLAGS sets
 -Dzookeeper.DigestAuthenticationProvider.digestAlg.",

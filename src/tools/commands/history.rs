@@ -105,18 +105,20 @@ fn read(arguments: &Arguments, listing: &mut Listing) -> Result<()> {
     if !path.is_dir() {
         return Err(Error::usage(format!("--from {} is not a directory", path.display())));
     }
-    let mut session = None;
-    if Remote::names_address(arguments) || arguments.has("config") {
-        let remote = Remote::new(arguments)?;
-        session = remote.session().inspect_err(|error| warn(error)).ok().map(|it| it.session_id());
-        listing.find_clients(&remote);
-    }
+    let is_connected = Remote::names_address(arguments) || arguments.has("config");
+    let remote = is_connected.then(|| Remote::new(arguments)).transpose()?;
+    remote.iter().for_each(|remote| listing.find_clients(remote));
     match Store::open(&path)? {
         Some(_) if log_dir.is_some() => Err(Error::usage("a backup takes no --log-dir")),
         Some(store) => files::read_backup(&store, listing),
-        None => memory_guard::or_exit(arguments.has(JSON.long), || {
-            let source = Source { path, log_dir, point: Point::Latest };
-            files::read_data_directory(&source, session, listing)
-        }),
+        None => {
+            // A backup host may not reach the client port, so only a data directory gets a session.
+            let session = remote.and_then(|it| it.session().inspect_err(|error| warn(error)).ok());
+            let session = session.map(|it| it.session_id());
+            memory_guard::or_exit(arguments.has(JSON.long), || {
+                let source = Source { path, log_dir, point: Point::Latest };
+                files::read_data_directory(&source, session, listing)
+            })
+        }
     }
 }

@@ -46,7 +46,7 @@ impl fmt::Display for Gap {
             ),
             Self::Denied => f.write_str(
                 "Superuser required: the server's logs have a znode that this user may not read. \
-                 Run this command as a superuser",
+                 Run this command with the backup account, or as a superuser",
             ),
             Self::NoMemory(bytes) => write!(
                 f,
