@@ -43,7 +43,8 @@ groups:
         annotations:
           summary: A recovery has not finished. The status page gives the reason
           description: >-
-            The server has reported an unfinished recovery, or "No intact quorum", for 5 minutes
+            For 5 minutes, the server has been waiting to replace incomplete data with the leader's,
+            or has logged "No intact quorum"
           manual: reference/recovery.md#recovering-members
       - alert: IronKeeperNoLeader
         # A server that waits for its disk gives no verdict. The second part is for when all do.
@@ -54,8 +55,8 @@ groups:
         annotations:
           summary: There is no leader, so clients are waiting
           description: >-
-            A server has found no leader for 30 s, so clients are waiting. A server whose sync makes
-            progress counts as having a leader
+            A server has had no leader for 30 s, so it serves no clients. The alert does not fire
+            while a server is still copying the data from a leader
           metrics: without_leader_seconds
           manual: guide/runbooks.md#there-is-no-quorum
       - alert: IronKeeperUnavailable
@@ -72,9 +73,10 @@ groups:
         annotations:
           summary: No server is ready for clients, or all keep exiting. See the servers' logs
           description: >-
-            For a minute, no server has been ready during most of the preceding 2 minutes, as
-            without a quorum, with stalled disks, or at a connection limit. Or every server has
-            restarted more than 3 times in 10 minutes without a clean stop, as with a full disk
+            No server has been ready for clients during most of the last 2 minutes, and that has
+            lasted a minute. Typical causes are a lost quorum, stalled disks or a connection limit.
+            The alert also fires if every server has restarted more than 3 times in 10 minutes
+            without a clean stop, as with a full disk
           metrics: ironkeeper_ready, ironkeeper_unplanned_start_time_seconds
           manual: guide/runbooks.md#no-server-is-ready
       - alert: IronKeeperWritesRefused
@@ -93,8 +95,8 @@ groups:
         annotations:
           summary: The server's certificate has expired, so clients or peers cannot connect
           description: >-
-            The certificate that the server presents to clients or peers has expired. An
-            intermediate CA counts unless it is in the truststore
+            The certificate that the server presents to clients or peers has expired, or an
+            intermediate CA in its chain has expired and is not in the truststore
           metrics: certificate_end_timestamp_seconds
           manual: guide/secure.md#renew-the-certificates
       - alert: IronKeeperLaterDataIgnored
@@ -103,8 +105,8 @@ groups:
         annotations:
           summary: The ensemble may serve old data after a failback. Run ironkeeper member list
           description: >-
-            The ensemble ignores a member with later data, as after a failback by editing server
-            lines
+            Servers have returned from an outage with old data, and the ensemble ignores a member
+            that has newer writes
           manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperWritesDiscarded
         expr: ironkeeper_alert{check="writes_discarded"} == 1
@@ -112,7 +114,8 @@ groups:
         annotations:
           summary: A failback has discarded the writes of an outage. Run ironkeeper member list
           description: >-
-            A failback by editing server lines has left a member's writes in its set-aside files
+            Servers have returned from an outage with old data, and a member has replaced its newer
+            writes with that data. The member has kept a copy of those writes
           manual: reference/second-site.md#after-later-data-ignored-or-writes-discarded
       - alert: IronKeeperVoterUnreachable
         expr: ironkeeper_alert{check="voter_unreachable"} == 1
@@ -121,9 +124,9 @@ groups:
         annotations:
           summary: The server cannot reach another voter. Run ironkeeper member list
           description: >-
-            Another voter has been unreachable for 5 minutes. The key label of the second metric
-            gives the cause; hangs_up means that the voter cannot connect back, or rejects this
-            server
+            The server has been unable to reach another voter for 5 minutes. The label "key" of
+            unreachable_voters_by_reason gives the cause. The cause hangs_up means that the other
+            voter rejects this server, or cannot connect back to it
           metrics: unreachable_voters, unreachable_voters_by_reason
           manual: guide/runbooks.md#a-server-is-down
       - alert: IronKeeperQuorumPortBlocked
@@ -180,7 +183,7 @@ groups:
           summary: Memory is nearly full. Run ironkeeper du / --sort memory
           description: >-
             The znodes have reached 80% of the size at which writes fail, or the server uses 7/8 of
-            its memory limit. The key label of the first metric shows what takes the memory
+            its memory limit. The label "key" of memory_used_bytes shows what takes the memory
           metrics: memory_used_bytes, memory_limit_bytes
           manual: guide/runbooks.md#memory-is-full
       - alert: IronKeeperSnapshotFailed
@@ -198,7 +201,8 @@ groups:
         annotations:
           summary: The server cannot save the session key. See the log
           description: >-
-            The latest attempt to save the session key failed
+            The server could not write the session key, which protects sessions from takeover, to
+            its disk
           manual: reference/session-secrets.md#if-a-server-cannot-save-the-key
       - alert: IronKeeperBackupBehind
         # The range outlasts a restart of all members, which forget a backup that has stopped.
@@ -209,8 +213,8 @@ groups:
         annotations:
           summary: The backup has stopped or fallen behind. See its log
           description: >-
-            A backup has been further behind than its --alert-after for 2 minutes. The directory
-            label names the backup, and the second metric is the time up to which it has every write
+            For 2 minutes, a backup has been further behind the ensemble than its option
+            --alert-after allows. The label "directory" names the backup
           metrics: ironkeeper_backup_deadline_seconds, ironkeeper_backup_time_seconds
           manual: guide/back-up.md#monitor-the-backup
       - alert: IronKeeperBackupGap
@@ -219,7 +223,8 @@ groups:
         annotations:
           summary: The backup has a new gap, whose writes cannot be restored. See its log
           description: >-
-            A backup has got a gap in the last hour
+            In the last hour, a backup has missed some transactions, so some points in time cannot
+            be restored
           metrics: ironkeeper_backup_gap_time_seconds
           manual: guide/back-up.md#monitor-the-backup
       - alert: IronKeeperSlowFsync
@@ -240,8 +245,8 @@ groups:
         annotations:
           summary: A transaction's digest has not matched this server's data
           description: >-
-            A transaction's digest has not matched in the last 10 minutes. Under a Java leader, the
-            server may have diverged
+            In the last 10 minutes, a checksum has shown that the server's data may differ from the
+            leader's
           metrics: digest_mismatches_count, digest_mismatches_count_total
           manual: reference/recovery.md#a-digest-does-not-match
       - alert: IronKeeperSetAsideFiles
@@ -250,7 +255,8 @@ groups:
         annotations:
           summary: Set-aside files use more than 1 GB
           description: >-
-            Set-aside files use more than 1 GB
+            The old data that the server has kept from before a resync or a restore (its set-aside
+            files) takes more than 1 GB
           metrics: set_aside_bytes
           manual: reference/recovery.md#set-aside-files
       - alert: IronKeeperFollowerLag
@@ -317,7 +323,8 @@ groups:
         annotations:
           summary: The next restart would run Java. Run ironkeeper migrate again
           description: >-
-            A migrated server needs the forwarder, and Java's launch script has lost it
+            Java's launch script has been replaced since the migration, so the next start would run
+            Java instead of IronKeeper
           manual: reference/migration.md#the-forwarder
       - alert: IronKeeperSnapshotsNotPurged
         expr: ironkeeper_alert{check="snapshots_not_purged"} == 1
