@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::wire::encoded_acl::EncodedAcl;
-use crate::wire::txn::{SetAclTxn, SetDataTxn};
+use crate::wire::txn::{CreateTtlTxn, SetAclTxn, SetDataTxn};
 use crate::wire::{
     Acl, ErrorCode, EventType, Stat, StatPersisted, Txn, TxnDigest, TxnHeader, TxnRecord, code,
     path as paths,
@@ -61,8 +61,8 @@ impl Trigger<'_> {
 /// Whoever is told of changes as they are made.
 pub type OnTrigger<'f> = &'f mut dyn FnMut(&Trigger<'_>);
 
-/// For each operation of a transaction, the znode that prep has found for it: the parent of a create,
-/// or else the znode that it changes. Without one, applying looks the path up.
+/// For each operation of a transaction, the znode that prep has found for it: the parent of a
+/// create, or else the znode that it changes. Without one, applying looks the path up.
 pub type Found<'f> = &'f mut dyn Iterator<Item = Option<NodeId>>;
 
 type Outcome = Result<Option<Stat>, ErrorCode>;
@@ -212,19 +212,7 @@ impl DataTree {
                 };
                 (Some(&t.path), self.create(header, &node, found, triggers))
             }
-            Txn::CreateTtl(t) => {
-                let create = |owner| NewNode {
-                    path: &t.path,
-                    data: t.data.as_deref(),
-                    acl: &t.acl,
-                    owner,
-                    parent_cversion: t.parent_cversion,
-                };
-                let node = ttl_owner(t.ttl).map(create).ok_or(ErrorCode::BadArguments);
-                let outcome = node.and_then(|node| self.create(header, &node, found, triggers));
-                self.ttls_created += i64::from(outcome.is_ok());
-                (Some(&t.path), outcome)
-            }
+            Txn::CreateTtl(t) => (Some(&t.path), self.create_ttl(header, t, found, triggers)),
             Txn::Delete(path) | Txn::DeleteContainer(path) => {
                 (Some(path), self.delete(path, found, header.zxid, triggers).map(|()| None))
             }
@@ -310,6 +298,25 @@ impl DataTree {
             parent_acl: Some(self.acl(self.slab.get(parent).acl_id())),
         });
         Ok(Some(node.visible(&stat)))
+    }
+
+    fn create_ttl(
+        &mut self,
+        header: &TxnHeader,
+        txn: &CreateTtlTxn,
+        found: Option<NodeId>,
+        triggers: OnTrigger<'_>,
+    ) -> Outcome {
+        let node = NewNode {
+            path: &txn.path,
+            data: txn.data.as_deref(),
+            acl: &txn.acl,
+            owner: ttl_owner(txn.ttl).ok_or(ErrorCode::BadArguments)?,
+            parent_cversion: txn.parent_cversion,
+        };
+        let stat = self.create(header, &node, found, triggers)?;
+        self.ttls_created += 1;
+        Ok(stat)
     }
 
     /// Replay over a fuzzy snapshot that has the node already, perhaps with an ACL that the

@@ -11,14 +11,15 @@ const INTRODUCTION: &str = "\
 # Alerts
 
 This page lists the alerts in the supplied [Prometheus rules](../../monitoring/alerts.yml), and is
-generated from those rules. The guide shows how to [load them](../guide/monitor.md#set-up-prometheus).
-If you want another threshold for an alert, write your own rule on the metric in the last column.
+generated from those rules. The guide shows how to [load
+them](../guide/monitor.md#set-up-prometheus). If you want another threshold for an alert, write
+your own rule on the metric in the last column.
 
-The rules and the [Grafana dashboard](../../monitoring/dashboard.json) treat all scrape targets with
-the same `job` label, and the same `namespace` label if there is one, as one ensemble. The name of
-the job must contain \"zookeeper\" or \"ironkeeper\". Scrape the servers at least every 60 s, because
-with longer intervals a brief condition can fire an alert. The dashboard's queries are tested against
-Prometheus, but the dashboard has never been loaded into Grafana.
+The rules and the [Grafana dashboard](../../monitoring/dashboard.json) treat all scrape targets
+with the same `job` label, and the same `namespace` label if there is one, as one ensemble. The
+name of the job must contain \"zookeeper\" or \"ironkeeper\". Scrape the servers at least every 60
+s, because with longer intervals a brief condition can fire an alert. The dashboard's queries are
+tested against Prometheus, but the dashboard has never been loaded into Grafana.
 ";
 
 /// Each severity, and the start of its section.

@@ -80,8 +80,8 @@ impl Leading {
         self.core.may_propose() && self.transfer.is_none()
     }
 
-    /// The link that owns the sessions behind `link`. A learner that reconnects keeps its sessions, since
-    /// it may have held their connections; its earlier link is closed by then.
+    /// The link that owns the sessions behind `link`. A learner that reconnects keeps its sessions,
+    /// since it may have held their connections; its earlier link is closed by then.
     pub(in crate::replica) fn owning_link(&mut self, link: LinkId) -> LinkId {
         let first = self.core.sid_of(link).map(|sid| *self.first_links.entry(sid).or_insert(link));
         first.unwrap_or(link)

@@ -1,15 +1,12 @@
 //! Loads the data directory into what a replica starts with. Java: `QuorumPeer.loadDataBase`.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
 use super::StorageSettings;
-use crate::config::{Config, QuorumConfig};
+use crate::config::QuorumConfig;
 use crate::pipeline::history::{CommittedLog, CommittedTxn};
-use crate::quorum::stored_membership::MissingVoters;
 use crate::replica::{Boot, BootIdentity, BootKey, Input};
-use crate::server::{exit, preflight, snapshots};
 use crate::storage::recovery::RecoveryStats;
 use crate::storage::startup::{Opened, Start};
 use crate::storage::state::ensemble_id::StoredEnsemble;
@@ -37,55 +34,6 @@ pub struct Process {
     pub instance: u64,
     /// Lacks the stored key. `None` for a replica that knows only Java's passwords.
     pub session_key: Option<BootKey>,
-}
-
-/// Why a server does not start with its data.
-#[derive(Debug)]
-pub struct LoadError(Cause);
-
-#[derive(Debug)]
-enum Cause {
-    Data(StorageError),
-    Membership(MissingVoters),
-    Snapshot(StorageError),
-}
-
-impl LoadError {
-    pub fn exit_code(&self) -> u8 {
-        match self.0 {
-            Cause::Data(_) => exit::UNABLE_TO_ACCESS_DATADIR,
-            Cause::Membership(_) => exit::INVALID_INVOCATION,
-            Cause::Snapshot(_) => exit::TXNLOG_ERROR,
-        }
-    }
-}
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Cause::Data(error) => write!(f, "Unable to load database on disk: {error}"),
-            Cause::Membership(conflict) => conflict.fmt(f),
-            Cause::Snapshot(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
-
-/// Does all that a server does with its data before it has a replica: opens the directory, compares
-/// the stored membership with the configured one, and writes an overdue snapshot.
-pub fn load_data(
-    config: &Config,
-    settings: &StorageSettings,
-    process: Process,
-) -> Result<(DataTree, Boot, RecoveryStats), LoadError> {
-    let (tree, mut boot, stats) =
-        start(settings, process).map_err(|error| LoadError(Cause::Data(error)))?;
-    preflight::check_membership(config, &tree, &boot.member_state)
-        .map_err(|conflict| LoadError(Cause::Membership(conflict)))?;
-    snapshots::catch_up(settings, &tree, &mut boot, stats.log_files)
-        .map_err(|error| LoadError(Cause::Snapshot(error)))?;
-    Ok((tree, boot, stats))
 }
 
 /// Opens the data directory of a server that starts. Unlike [`recover_with`], this lets a damaged

@@ -8,7 +8,16 @@ import pytest
 
 import wire
 from harness import tree, zk
-from harness.ensembles import CONFIG, SHORT_LIVED, Loads, assert_one_tree, begin, put, synced, with_eight_cpus
+from harness.ensembles import (
+    CONFIG,
+    SHORT_LIVED,
+    Loads,
+    assert_one_tree,
+    begin,
+    put,
+    synced,
+    with_eight_cpus,
+)
 from wire import create, flag, string
 
 

@@ -1,4 +1,4 @@
-//! Starts a simulated server. Its data is loaded by the code of a real start, `boot::load_data`.
+//! Starts a simulated server. Its data is loaded by the code of a real start, `initial_data::load`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use ironkeeper::internals::peer::mesh::Members;
 use ironkeeper::internals::replica::driver::Driver;
 use ironkeeper::internals::replica::{Boot, BootKey, QuorumSettings, Replica, ReplicaSettings};
 use ironkeeper::internals::server::boot::{self, StorageSettings};
+use ironkeeper::internals::server::initial_data;
 use ironkeeper::internals::storage::layout::RUN_MARKER;
 use ironkeeper::internals::storage::recovery::RecoveryStats;
 use ironkeeper::internals::storage::{LogWorker, SnapshotPolicy};
@@ -29,7 +30,7 @@ impl Server {
         let session_key = (!self.lacks_session_key).then_some(key);
         let process =
             boot::Process { is_member: config.distributed, instance: random, session_key };
-        let loaded = boot::load_data(config, &self.storage, process)
+        let loaded = initial_data::load(config, &self.storage, process)
             .unwrap_or_else(|e| panic!("server {} cannot start again: {e}", self.id));
         self.disk.poke(&self.storage.layout.data_dir.join(RUN_MARKER), 0, &[]);
         loaded
