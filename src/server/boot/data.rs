@@ -138,6 +138,7 @@ fn ring<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::server::boot::storage_settings;
     use crate::storage::{Layout, LogOptions};
 
