@@ -25,12 +25,11 @@ use self::obstacle::{Checked, Obstacle};
 use self::plan::{Plan, Verdict};
 use self::purpose::Purpose;
 pub(crate) use self::purpose::Start;
-use self::survey::{Contents, Salvaged, Settled, Survey};
+pub(crate) use self::survey::has_data;
+use self::survey::{Salvaged, Settled, Survey};
 use super::data_dir::DataDir;
-use super::disk::Disk;
 use super::epoch::Epochs;
 use super::error::Result;
-use super::layout::Layout;
 use super::recovery::{self, Recovered};
 use super::state::last_log::Mismatch;
 use super::state::member_state::MemberState;
@@ -45,11 +44,6 @@ pub(crate) struct Opened {
     pub epochs: Epochs,
     pub state: MemberState,
     pub session_key: Option<SessionKey>,
-}
-
-/// Whether a server has left a transaction or an epoch in these directories. Changes nothing.
-pub(crate) fn has_data(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
-    Contents::read(disk, layout).map(|contents| contents.has_data())
 }
 
 impl DataDir<'_> {

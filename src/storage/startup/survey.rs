@@ -7,8 +7,8 @@ use crate::storage::damage::Problem;
 use crate::storage::data_dir::DataDir;
 use crate::storage::disk::Disk;
 use crate::storage::epoch::{self, ACCEPTED, CURRENT, EpochFiles};
-use crate::storage::error::Result;
-use crate::storage::layout::Layout;
+use crate::storage::error::{Result, StorageError};
+use crate::storage::layout::{self, Layout};
 use crate::storage::offline::accept_loss::Salvage;
 use crate::storage::recovery::{self, Recovered, RecoveryStats};
 use crate::storage::set_aside;
@@ -26,30 +26,19 @@ use crate::wire::session_key::SessionKey;
 const NAMES: [&str; 5] =
     [member_state::FILE_NAME, watermark::FILE_NAME, CURRENT, ACCEPTED, last_log::FILE_NAME];
 
-/// The part of a survey that needs no replay, and accepts missing directories.
-pub(super) struct Contents {
-    footprint: Footprint,
-    /// A subset of [`NAMES`].
-    present: Vec<&'static str>,
-}
-
-impl Contents {
-    pub fn read(disk: &dyn Disk, layout: &Layout) -> Result<Self> {
-        let is_missing = |name: &str| {
-            disk.open(&layout.snap_dir().join(name)).is_err_and(|e| e.kind() == ErrorKind::NotFound)
-        };
-        Ok(Self {
-            footprint: Footprint::read(disk, layout)?,
-            present: NAMES.into_iter().filter(|name| !is_missing(name)).collect(),
-        })
-    }
-
-    /// Whether there is a transaction or an epoch. A standalone server that has had no client
-    /// leaves only the snapshot of zxid 0.
-    pub fn has_data(&self) -> bool {
-        self.footprint.newest_log.is_some()
-            || self.footprint.newest_snapshot > Some(0)
-            || [CURRENT, ACCEPTED].iter().any(|name| self.present.contains(name))
+/// Whether a server has left a transaction or an epoch in the snapshot directory of `layout`. Names
+/// decide, since a link may lead to a volume that is not mounted. A standalone server that has had
+/// no client leaves only the snapshot of zxid 0.
+pub(crate) fn has_data(disk: &dyn Disk, layout: &Layout) -> Result<bool> {
+    let is_data = |name: &String| {
+        layout::log_zxid(name).is_some()
+            || layout::snapshot_zxid(name).is_some_and(|zxid| zxid != 0)
+            || [CURRENT, ACCEPTED].contains(&name.as_str())
+    };
+    match disk.names(&layout.snap_dir()) {
+        Ok(names) => Ok(names.iter().any(is_data)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(StorageError::io("listing", &layout.snap_dir())(e)),
     }
 }
 
@@ -99,7 +88,11 @@ pub(super) enum AbsentLog {
 impl Survey {
     pub fn take(dir: &DataDir<'_>, purpose: Purpose) -> Result<Self> {
         let DataDir { disk, layout, options, clock } = *dir;
-        let Contents { footprint, present } = Contents::read(disk, layout)?;
+        let footprint = Footprint::read(disk, layout)?;
+        let is_missing = |name: &str| {
+            disk.open(&layout.snap_dir().join(name)).is_err_and(|e| e.kind() == ErrorKind::NotFound)
+        };
+        let present = Vec::from_iter(NAMES.into_iter().filter(|name| !is_missing(name)));
         let (state, watermark) = (MemberState::read(disk, layout), Watermark::load(disk, layout));
         let takes_key = matches!(purpose, Purpose::Start(start) if start.takes_session_key);
         let key = takes_key.then(|| KeyFiles::read(disk, layout)).flatten();
