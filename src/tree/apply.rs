@@ -77,7 +77,7 @@ struct NewNode<'a> {
 }
 
 impl DataTree {
-    /// As [`Self::apply_record`], without a comparison of digests.
+    /// As [`Self::apply_prepared`], without prep's znodes and without a comparison of digests.
     pub fn apply<'a>(
         &mut self,
         header: &TxnHeader,
@@ -105,8 +105,8 @@ impl DataTree {
         applied
     }
 
-    /// Applies a transaction, and compares digests if the record has one. `triggers` is told of
-    /// changes that watches may wait for, in the order in which Java fires them.
+    /// As [`Self::apply_prepared`], without prep's znodes.
+    #[cfg(feature = "internals")]
     pub fn apply_record<'a>(
         &mut self,
         record: &'a TxnRecord,
@@ -115,7 +115,8 @@ impl DataTree {
         self.apply_prepared(record, &mut std::iter::empty(), triggers)
     }
 
-    /// As [`Self::apply_record`], on the server that has prepared the transaction.
+    /// Applies a transaction, and compares digests if the record has one. `triggers` is told of
+    /// changes that watches may wait for, in the order in which Java fires them.
     pub fn apply_prepared<'a>(
         &mut self,
         record: &'a TxnRecord,
