@@ -29,15 +29,6 @@ text { font: 13px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill:
 }"""
 
 
-# The write ceiling of ensembles that ran at the same time: the lower result of two sets of runs.
-# The chart has it in place of the published table "ceiling", whose ensembles took turns.
-SIMULTANEOUS_CEILING = """\
-| | ratio |
-|---|---:|
-| 200 waiting clients: ops/s | 0.86 |
-| 3,000 waiting clients: ops/s | 0.93 |
-| 16 pipelining clients: ops/s | 1.16 |
-"""
 # The name of each bar, and its row in the table.
 TWO_CORE_LOADS = {
     "1 client": "1 waiting client writes",
@@ -80,7 +71,7 @@ def by_load(table: str, loads: dict[str, str], column: str) -> list[Bar]:
 def writes(tables: Tables) -> tuple[Panel, Panel]:
     """Both panels have one scale, so that their bars can be compared."""
     two = by_load(tables["three-servers"], TWO_CORE_LOADS, "multiple of Java")
-    many = by_load(SIMULTANEOUS_CEILING, MANY_CORE_LOADS, "ratio")
+    many = by_load(tables["ceiling"], MANY_CORE_LOADS, "ratio")
     conditions = "IronKeeper relative to Java, 3 servers. Higher is better"
     scale = max(bar.value for bar in two + many)
     return (
