@@ -96,6 +96,10 @@ impl Sessions for LearnerSessionTracker {
         Some(timeout)
     }
 
+    fn upgrading(&self) -> Vec<i64> {
+        self.upgrading.iter().copied().collect()
+    }
+
     fn dump(&self) -> SessionDump {
         SessionDump {
             local: self.local.as_ref().map(SessionTable::dump),

@@ -190,6 +190,41 @@ fn a_server_without_the_key_joins_only_after_the_clients_have_javas_passwords() 
     }
 }
 
+/// The leader learns of the session too late to exempt it, and its client has left the follower.
+#[test]
+fn a_session_survives_an_upgrade_on_a_follower_that_learns_late_of_the_key() {
+    const EPHEMERAL: i32 = 1;
+    for seed in seeds().take(8) {
+        let mut world = healthy(super::offset() + seed, |knobs| {
+            (knobs.observers, knobs.local_sessions, knobs.failover_ms) = (0, true, 0);
+            knobs.idle_clients = knobs.clients;
+        });
+        let (leader, followers) = (world.leader().expect("a leader"), world.followers());
+        let (lagging, declining) = (followers[0], followers[1]);
+        world.notify(declining, Input::DeclineSessionKey);
+        world.await_key("Off", |w| w.is_key_used_in(Phase::Off));
+        let c = world.clients.len();
+        world.client_connects_to(lagging);
+        world.wait(SECOND);
+        let session = world.clients[c].session();
+
+        world.blocked.insert((0, leader, lagging));
+        world.replace_program(declining, false);
+        world.await_key("Starting", |w| w.has_phase(leader, Phase::Starting));
+        world.send_first_create(c, "/lock", EPHEMERAL);
+        world.wait(100 * MS);
+        world.cut_conn(world.clients[c].conn.expect("a connection"));
+        world.wait(100 * MS);
+        world.heal(0);
+        world.await_key("On", |w| w.is_key_used_in(Phase::On));
+
+        world.client_connect(c, leader);
+        world.wait(SECOND);
+        assert!(world.is_in_session(&world.clients[c]), "seed {seed}");
+        assert_eq!(world.clients[c].session(), session, "seed {seed}");
+    }
+}
+
 #[test]
 fn an_emptied_member_gets_the_key_and_can_lead() {
     for seed in seeds().take(8) {
